@@ -71,7 +71,8 @@ impl Team {
         must_be_refused: bool,
     ) -> Result<Vec<String>> {
         let at_risk = earlier.map(|earlier| data::at_risk(earlier, commit)).unwrap_or_default();
-        let mut additions = Additions { arguments, approves_loss: false };
+        let goes_back = commit.edits == ["go-back"] && earlier.is_some_and(|it| it.hint.is_none());
+        let mut additions = Additions { arguments, approves_loss: false, goes_back };
         let was_refused = !self.attempt(way, commit, &additions)?;
         if was_refused {
             self.follow_hint(commit, !at_risk.is_empty(), &mut additions)?;

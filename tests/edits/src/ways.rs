@@ -32,6 +32,8 @@ pub(crate) struct Additions {
     pub arguments: Vec<String>,
     /// Whether a person approves a deploy that loses data. They approve all others.
     pub approves_loss: bool,
+    /// Whether the commit only undoes the last deploy. A terminal then runs `rollback`.
+    pub goes_back: bool,
 }
 
 /// How an attempt to deploy has ended.
@@ -59,6 +61,9 @@ impl Deployer {
         arguments.extend(additions.arguments.iter().cloned());
         if !commit.mapping.is_empty() {
             arguments.extend(["--moves", MAPPING].map(str::to_owned));
+        }
+        if additions.goes_back && way == Way::Terminal {
+            arguments = ["rollback".to_owned()].into_iter().chain(additions.arguments.clone()).collect();
         }
         // For other arguments, `watch` has to be started again.
         let running = self.watching.take().filter(|(_, running)| *running == arguments);

@@ -9,6 +9,8 @@ const COMMITS: &[&str] = &[
     "new-code,add-route,add-table-here-remove-it-there,remove-bucket@Dev",
     "rename-data-stack@Dev",
     "share-policy@Dev",
+    "new-code,rename-table@Dev",
+    "go-back",
 ];
 
 #[test]
