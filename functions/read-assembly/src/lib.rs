@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::large_runs::with_roster;
 use cdkd_aws::edge::{parse_payload, respond};
+use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput, Location, StackValues};
 use cdkd_core::assembly::{Request, SelectedStack, Selection};
 use cdkd_core::error::Cause;
@@ -362,10 +363,11 @@ async fn write_assembly(
     files: BTreeMap<String, Vec<u8>>,
 ) -> Result<Location> {
     let prefix = run.document(folder);
-    for (name, content) in files {
-        let text = String::from_utf8_lossy(&content).into_owned();
-        invocation.runs.write_text(&format!("{prefix}{name}"), text).await?;
-    }
+    let writes = files.iter().map(|(name, content)| {
+        let (key, text) = (format!("{prefix}{name}"), String::from_utf8_lossy(content).into_owned());
+        async move { invocation.runs.write_text(&key, text).await }
+    });
+    try_concurrently(IN_FLIGHT, writes).await?;
     Ok(Location::Prefix { bucket: invocation.settings.runs_bucket.clone(), prefix })
 }
 

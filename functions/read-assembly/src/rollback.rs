@@ -10,7 +10,7 @@ use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::history::{Before, EntryKey, Histories, History, Occasion};
+use cdkd_core::revision::history::{Before, Histories, History, Occasion};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::history::Entry;
 use cdkd_core::run::planning::going_back::{
@@ -227,11 +227,11 @@ fn wanted(all: &Histories, input: &DeployInput) -> Result<Histories> {
 async fn last_deploy(invocation: &Invocation, histories: &Histories, input: &DeployInput) -> Result<Moment> {
     let caller = &input.claims.started_by;
     for (key, found) in deploys(histories).into_iter().take(SEARCHED) {
-        let entry = invocation.state.revisions(key).read_entry(found).await?;
+        let entry = invocation.state.revisions(key).read_entry(found);
         let is_meant = match &input.app_name {
             _ if !input.stacks.is_empty() => true,
-            Some(_) => entry.app == input.app_name,
-            None => !caller.is_empty() && entry.claims.started_by == *caller,
+            Some(_) => entry.await?.app == input.app_name,
+            None => !caller.is_empty() && entry.await?.claims.started_by == *caller,
         };
         if is_meant {
             return Ok(Moment::before(found));
@@ -280,23 +280,28 @@ async fn returning(
         refusal(format!("{key} cannot go back to before the run `{}`: {why}", first.run))
             .hint("go back to a later run, name only the other stacks, or deploy the earlier app")
     };
-    let revision = match &first.before {
-        Before::Revision(digest) => Some(
-            revisions.read_earlier(digest).await?.ok_or_else(|| lacks("that revision is no longer kept"))?,
-        ),
-        Before::New if !moment.is_of(first) && anchor.keys().any(|it| it == *key) => {
-            return Err(lacks("that run has created it anew"));
+    let revision = async {
+        match &first.before {
+            Before::Revision(digest) => revisions
+                .read_earlier(digest)
+                .await?
+                .map(Some)
+                .ok_or_else(|| lacks("that revision is no longer kept")),
+            Before::New if !moment.is_of(first) && anchor.keys().any(|it| it == *key) => {
+                Err(lacks("that run has created it anew"))
+            }
+            Before::New => Ok(None),
+            Before::Other => Err(lacks("it had no revision of cdkd then")),
         }
-        Before::New => None,
-        Before::Other => return Err(lacks("it had no revision of cdkd then")),
     };
-    let read = |it: &EntryKey| {
-        let it = it.clone();
-        async move { Ok::<_, Error>((it.at, revisions.read_entry(&it).await?)) }
-    };
-    let entries = try_concurrently(IN_FLIGHT, undone.iter().map(read)).await?;
-    let record =
-        invocation.state.records().tree(key, &[]).await?.merged().unwrap_or_else(|| Record::new(key));
+    let reads =
+        undone.iter().map(|it| async move { Ok::<_, Error>((it.at, revisions.read_entry(it).await?)) });
+    let (revision, entries, tree) = futures::try_join!(
+        revision,
+        try_concurrently(IN_FLIGHT, reads),
+        invocation.state.records().tree(key, &[])
+    )?;
+    let record = tree.merged().unwrap_or_else(|| Record::new(key));
     // The record is what the run relies on. A deploy between the listing and that read has left an entry.
     if revisions.history().await?.entries.last() != history.entries.last() {
         return Err(Error::new(Code::PlanOutdated, format!("another run has begun to deploy {key}"))

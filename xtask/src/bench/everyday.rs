@@ -130,7 +130,7 @@ pub fn measure() -> Result<Vec<Row>, String> {
         rows.push(Row::new("  the work of AWS", work, "s"));
         rows.push(guessed(&durations, |durations| kind.seconds_of_aws(durations)));
         if kind.id == CODE.id {
-            rows.push(going_back(&aws, &folder)?);
+            rows.push(going_back(&aws, &folder, seconds)?);
         }
         if kind.can_be_hotswapped {
             let hotswap = timed("Cdk", &cdk)?;
@@ -142,17 +142,16 @@ pub fn measure() -> Result<Vec<Row>, String> {
     Ok(rows)
 }
 
-/// Undoes a change of code and makes it again, in turns.
-fn going_back(aws: &LocalAws, folder: &Path) -> Result<Row, String> {
+/// Undoes the last change of code, which has taken `seconds`. The change is deployed again each time.
+fn going_back(aws: &LocalAws, folder: &Path, seconds: f64) -> Result<Row, String> {
     let (stack, last) =
         (format!("Cdkd-{}", CODE.id), folder.join(format!("Cdkd-{}-{}", CODE.id, DEPLOYS - 1)));
-    let (mut back, mut forth) = (Vec::new(), Vec::new());
+    let mut back = Vec::new();
     for _ in 0..RUNS {
         back.push(time(aws.api().cdkdctl()?.args(["rollback", &stack, "--yes", "--quiet"]))?.seconds);
-        forth.push(deploy_seconds(aws, &last)?);
+        deploy_seconds(aws, &last)?;
     }
-    Ok(Row::new("  going back, compared with making the change again", median(back) / median(forth), "times")
-        .below(1.0))
+    Ok(Row::new("  its rollback, compared with it", median(back) / seconds, "times").below(1.0))
 }
 
 fn synthesize(folder: &Path) -> Result<(), String> {
