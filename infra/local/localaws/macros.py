@@ -1,8 +1,10 @@
-"""Macros in change sets for new stacks: those of the user, and the Serverless Application Model by ``aws-sam-translator``.
+"""Macros in change sets for new stacks: those of the user, and SAM by ``aws-sam-translator``.
 
-The macros run after ``CreateChangeSet`` has answered. If one fails, so does the change set, and the stack stays under review.
+The macros run after ``CreateChangeSet`` has answered. If one fails, so does the change set, and the stack stays
+under review.
 
-Sources: AWS CloudFormation User Guide, "Create a CloudFormation macro definition" and "Macro evaluation order and scope".
+Sources: AWS CloudFormation User Guide, "Create a CloudFormation macro definition" and "Macro evaluation order
+and scope".
 """
 
 from __future__ import annotations
@@ -58,7 +60,8 @@ def _invoke(call: Any, fragment: Any, parameters: dict[str, Any]) -> Any:
         raise _MacroFailed(f"Received malformed response from transform {transform}")
     if str(response.get("status")).lower() != "success":
         reason = response.get("errorMessage")
-        raise _MacroFailed(f"Transform {transform} failed " + (f"with: {reason}" if reason else "without an error message."))
+        how = f"with: {reason}" if reason else "without an error message."
+        raise _MacroFailed(f"Transform {transform} failed {how}")
     return response["fragment"]
 
 

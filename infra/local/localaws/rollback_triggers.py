@@ -32,8 +32,9 @@ def install() -> None:
             known = f"<StackId>{stack['StackId']}</StackId>"
             members = "".join(f"<member><Arn>{escape(alarm)}</Arn><Type>AWS::CloudWatch::Alarm</Type></member>"
                               for alarm in stack["_alarms"])
-            triggers = (f"<RollbackConfiguration><RollbackTriggers>{members}</RollbackTriggers><MonitoringTimeInMinutes>"
-                        f"{stack['_monitoring']}</MonitoringTimeInMinutes></RollbackConfiguration>")
+            triggers = (f"<RollbackConfiguration><RollbackTriggers>{members}</RollbackTriggers>"
+                        f"<MonitoringTimeInMinutes>{stack['_monitoring']}</MonitoringTimeInMinutes>"
+                        "</RollbackConfiguration>")
             body = body.replace(known.encode(), (known + triggers).encode())
         return status, headers, body
 
