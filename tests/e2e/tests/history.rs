@@ -118,9 +118,18 @@ fn a_move_is_undone_whose_new_stack_was_never_started() {
 }
 
 #[test]
-fn a_stack_keeps_as_many_revisions_as_the_installation_says() {
+fn a_stack_keeps_as_many_revisions_as_the_installation_says_with_their_assets() {
     let world = World::start(Options::default().parameter("KeptRevisions", "2"));
-    let runs = ["1", "2", "3", "4"].map(|value| world.deploy(with_value("Kept", value, &json!({}))));
+    let (api, hashes) = (world.aws.api(), ["a", "b", "c", "d"].map(|digit| digit.repeat(64)));
+    api.invoke("cdkd-bootstrap", &json!({})).unwrap();
+    let bucket = format!("cdkd-assets-{}-us-east-1", world.aws.account());
+    let runs = hashes.each_ref().map(|hash| {
+        api.put_object(&bucket, &format!("{hash}.zip"), b"content").unwrap();
+        world.deploy(with_value("Kept", hash, &json!({})))
+    });
+    let collected =
+        api.invoke("cdkd-collect-garbage", &json!({ "region": "us-east-1", "olderThan": "0d" })).unwrap();
+    assert_eq!(collected["counts"]["inUse"]["assets"], 2, "{collected}");
     let revisions = world
         .aws
         .api()
@@ -128,7 +137,30 @@ fn a_stack_keeps_as_many_revisions_as_the_installation_says() {
     assert_eq!(revisions.unwrap().len(), 2);
     world.run("cdkd-deploy", &json!({ "rollbackTo": runs[1].name() })).refused("CannotRollBack");
     world.run("cdkd-deploy", &json!({ "rollbackTo": format!("{}~1", runs[3].name()) })).output();
-    assert_eq!(world.held("Kept"), "3");
+    assert_eq!(world.held("Kept"), hashes[2]);
+}
+
+#[test]
+fn an_earlier_revision_with_a_secret_is_deleted() {
+    let world = world();
+    let (plain, reference) = ("earlier~7Zq%release", "{{resolve:secretsmanager:history/typed}}");
+    world
+        .aws
+        .api()
+        .json(
+            Json::SecretsManager,
+            "CreateSecret",
+            &json!({ "Name": "history/typed", "SecretString": plain }),
+        )
+        .unwrap();
+    world.deploy(with_value("Careless", plain, &json!({})));
+    world.deploy(with_value("Careless", reference, &json!({})));
+    assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": ["Careless"] })).word(), "cleaned");
+    assert_eq!(world.find(plain), [""; 0]);
+    let refused = world
+        .run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["Careless"] }))
+        .refused("CannotRollBack");
+    assert!(refused.to_string().contains("no longer kept"), "{refused}");
 }
 
 #[test]

@@ -32,6 +32,16 @@ fn a_stack_changes_only_by_a_saved_plan_and_loses_only_named_data() {
     by_plan(json!({ "assembly": upload(app("two", "R")) })).refused("DataLossRefused");
     by_plan(json!({ "assembly": upload(app("two", "Q")) })).output();
 
+    let of_cloudformation = cdkd_e2e::App::from(producer("ProdOld", &[]));
+    crate::adopt::deploy_with_cloudformation(
+        api,
+        &of_cloudformation,
+        &[("ProdOld", "ProdOld.template.json")],
+    );
+    let adoption = json!({ "adopt": true, "stacks": ["ProdOld"] });
+    world.run("cdkd-deploy", &adoption).refused("RefusedByRule");
+    assert_eq!(by_plan(adoption).word(), "deployed");
+
     let mark = world.mark();
     for input in [
         json!({ "rollbackTo": "previous", "stacks": ["Prod"] }),
