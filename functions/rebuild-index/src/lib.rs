@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::Invocation;
-use cdkd_aws::store::estate::{DeletedRecords, Read};
+use cdkd_aws::store::estate::{ChangedReferences, DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::index::Index;
@@ -45,33 +45,17 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         by_region.entry(key.region.clone()).or_default().push(key.clone());
     }
     for (region, keys) in by_region {
-        let mut read = None;
-        let mut changed = invocation
-            .index
-            .change(&region, async |index| {
-                let now = invocation.estate.read_extracts(keys.clone()).await;
-                for (key, _, record) in &now {
-                    // Nobody knows what an unreadable record exports, so its entries stay as they are.
-                    if let Ok(record) = record {
-                        index.update_for_stack(key, record, None);
-                    }
-                }
-                for key in gone(&keys, &now) {
-                    index.remove_for_stack(&key);
-                }
-                read = Some(now);
-                Ok(())
-            })
-            .await;
+        let (read, changed) = update_index(&region, &keys, invocation).await;
         // The other document is updated even if the index cannot be written.
-        let read = match read {
-            Some(read) => read,
-            None => invocation.estate.read_extracts(keys.clone()).await,
-        };
         let gone = gone(&keys, &read);
-        let references =
-            invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await;
-        changed = changed.and_then(|index| references.map(|_| index));
+        let changed =
+            match invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await {
+                // While an export moves, two records have it. An event about the earlier owner may have taken the entry from the later one.
+                Ok(ChangedReferences { heirs, .. }) if !heirs.is_empty() => {
+                    changed.and(update_index(&region, &heirs, invocation).await.1)
+                }
+                references => changed.and(references.map(drop)),
+            };
         let unread: BTreeMap<RecordKey, Error> =
             read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
         let again: Vec<&RecordKey> =
@@ -86,6 +70,37 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         Some(error) if response.batch_item_failures.is_empty() => Err(error),
         _ => Ok(json!(response)),
     }
+}
+
+/// Reads records, and updates their entries in the index. Returns them even if the index cannot be read or written.
+async fn update_index(
+    region: &Region,
+    keys: &[RecordKey],
+    invocation: &Invocation,
+) -> (Vec<Read>, Result<()>) {
+    let mut read = None;
+    let changed = invocation
+        .index
+        .change(region, async |index| {
+            let now = invocation.estate.read_extracts(keys.to_vec()).await;
+            for (key, _, record) in &now {
+                // Nobody knows what an unreadable record exports, so its entries stay as they are.
+                if let Ok(record) = record {
+                    index.update_for_stack(key, record, None);
+                }
+            }
+            for key in gone(keys, &now) {
+                index.remove_for_stack(&key);
+            }
+            read = Some(now);
+            Ok(())
+        })
+        .await;
+    let read = match read {
+        Some(read) => read,
+        None => invocation.estate.read_extracts(keys.to_vec()).await,
+    };
+    (read, changed.map(drop))
 }
 
 /// Returns those of the records that do not exist.
@@ -121,7 +136,7 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
             })
             .await?;
         let references =
-            invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?;
+            invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?.records;
         rebuilt.push(json!({
             "region": region.as_str(), "exports": exports, "changed": changed, "references": references,
         }));

@@ -42,6 +42,29 @@ fn record(stack: &str, export: &str, value: &str) -> Vec<u8> {
     .into_bytes()
 }
 
+/// While an export moves, both records have it for a moment, and the event about the earlier owner may come last.
+#[test]
+fn an_export_that_its_earlier_owner_gives_up_stays_in_the_index() {
+    let aws = LocalAws::start(&Options::default()).unwrap();
+    let (api, bucket) = (aws.api(), aws.state_bucket());
+    let place = |stack: &str| format!("cdkd/{stack}/us-east-1/state.json");
+    let known = |stack: &str| {
+        let references = api.get_object(bucket, REFERENCES).unwrap().unwrap_or_default();
+        String::from_utf8_lossy(&references).contains(stack)
+    };
+    let exports = |stack: &str| {
+        api.put_object(bucket, &place(stack), &record(stack, "vpc", stack)).unwrap();
+        until(&aws, stack, |index| index["exports"]["vpc"]["value"] == stack && known(stack));
+    };
+    exports("Later");
+    exports("Earlier");
+    api.put_object(bucket, &place("Earlier"), &record("Earlier", "other", "x")).unwrap();
+    until(&aws, "the name is given up", |index| index["exports"]["vpc"]["value"] == "Later");
+    exports("Destroyed");
+    api.delete_object(bucket, &place("Destroyed")).unwrap();
+    until(&aws, "the record is gone", |index| index["exports"]["vpc"]["value"] == "Later");
+}
+
 /// Another tool writes a record, changes it and deletes it, and the index follows. What the function itself
 /// writes does not invoke it again (rule F4).
 #[test]

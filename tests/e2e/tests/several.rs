@@ -466,11 +466,6 @@ fn e29_an_export_moves_from_one_stack_to_another() {
         assert_eq!(world.imports("MoveC"), [format!("move<{owner}")]);
         let arn = world.exported(owner, "move");
         assert_eq!(world.held("MoveC"), arn);
-        // Both stacks have the name for a moment, so a late event about the old one can take it out of the index. The next import
-        // that misses it there puts it back.
-        assert_eq!(world.deploy(consumer("MoveLater", &["move"])).word(), "deployed");
-        assert_eq!(world.held("MoveLater"), arn);
-        world.destroy("MoveLater");
         index_says(&world, "move", Some(&format!("{owner} {arn}")));
         settled(&world, &["MoveA", "MoveB", "MoveC"]);
         let other = if owner == "MoveA" { "MoveB" } else { "MoveA" };

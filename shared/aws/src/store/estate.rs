@@ -39,6 +39,15 @@ pub struct Estate {
 /// where version 1 stored it, or if it could not be read.
 pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
 
+/// What `references.json` says after a change.
+#[derive(Default)]
+pub struct ChangedReferences {
+    /// The number of records that it has.
+    pub records: usize,
+    /// The records that export a name which one of the changed records has given up.
+    pub heirs: Vec<RecordKey>,
+}
+
 /// The records that no longer exist.
 #[derive(Clone, Copy, Debug)]
 pub enum DeletedRecords<'g> {
@@ -200,8 +209,7 @@ impl EstateStore {
         })
     }
 
-    /// Updates `references.json` with records that were read, and removes those that are gone. Returns the
-    /// number of records that it now has.
+    /// Updates `references.json` with records that were read, and removes those that are gone.
     ///
     /// Each entry has the `ETag` of the record from which it was made. So an entry that is older than the
     /// record misleads nobody.
@@ -210,15 +218,18 @@ impl EstateStore {
         region: &Region,
         read: &[Read],
         gone: DeletedRecords<'_>,
-    ) -> Result<usize> {
+    ) -> Result<ChangedReferences> {
         let place = extract::place(&self.settings.prefix, region);
-        let mut known = 0;
+        let mut known = ChangedReferences::default();
         self.state
             .change_derived(&place, async |body| {
                 let found = body.and_then(|body| References::parse(body, region));
                 let mut changed = body.is_some() && found.is_none();
                 let mut references = found.unwrap_or_default();
+                let mut given_up = BTreeSet::new();
                 for (key, etag, extract) in read {
+                    given_up
+                        .extend(extract.iter().flat_map(|now| references.given_up(&key.stack, Some(now))));
                     changed |= match (etag, extract) {
                         (Some(etag), Ok(extract)) => references.set(key, etag, extract),
                         // Nothing is known about a record that could not be read.
@@ -228,6 +239,7 @@ impl EstateStore {
                 match gone {
                     DeletedRecords::These(keys) => {
                         for key in keys {
+                            given_up.extend(references.given_up(&key.stack, None));
                             changed |= references.remove(&key.stack);
                         }
                     }
@@ -235,7 +247,9 @@ impl EstateStore {
                         changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
                     }
                 }
-                known = references.len();
+                let heirs =
+                    references.exporters(&given_up).into_iter().map(|it| RecordKey::new(it, region.clone()));
+                known = ChangedReferences { records: references.len(), heirs: heirs.collect() };
                 Ok(changed.then(|| references.to_bytes(region, settings::now())))
             })
             .await?;

@@ -173,6 +173,19 @@ impl References {
         new
     }
 
+    /// Returns the names that a stack has exported, and no longer does. `now` is the extract of its record, unless that is gone.
+    pub fn given_up(&self, stack: &StackName, now: Option<&RecordReferences>) -> Vec<String> {
+        let earlier = self.entries.get(stack).into_iter().flat_map(|(_, extract)| extract.exports.keys());
+        earlier.filter(|name| now.is_none_or(|now| !now.exports.contains_key(*name))).cloned().collect()
+    }
+
+    /// Returns the stacks that export any of these names.
+    pub fn exporters(&self, names: &BTreeSet<String>) -> Vec<StackName> {
+        let exports_any =
+            |extract: &RecordReferences| extract.exports.keys().any(|name| names.contains(name));
+        self.entries.iter().filter(|(_, (_, it))| exports_any(it)).map(|(stack, _)| stack.clone()).collect()
+    }
+
     /// Removes a stack that no longer exists. Returns whether it had an entry.
     pub fn remove(&mut self, stack: &StackName) -> bool {
         self.entries.remove(stack).is_some()
