@@ -275,7 +275,12 @@ impl Client {
         log: &dyn Fn(&str),
     ) -> Result<()> {
         self.create_bucket(bucket).await?;
-        self.require_tls(bucket).await?;
+        match self.require_tls(bucket).await {
+            Err(error) if error.is(Code::AccessDenied) => log(&format!(
+                "warning: `{bucket}` may accept requests without TLS, because you lack `s3:GetBucketPolicy` or `s3:PutBucketPolicy`"
+            )),
+            required => required?,
+        }
         let head = self.s3.head_object().bucket(bucket).key(format!("{prefix}{DESCRIPTION}"));
         if head.expected_bucket_owner(&self.account).send().await.is_ok() {
             return Ok(());

@@ -40,8 +40,14 @@ fn an_interrupted_installation_under_guardrails_is_finished() {
     let with_boundary = format!("RolesBoundary={boundary}");
     let guarded =
         ["-p", &with_boundary, "-p", "RolePath=/platform/", "--role-arn", &role, "--tag", "team=platform"];
-    install(&guarded).refuses("NoCredentials");
-    drop(interruption);
+    let no_policy = world.rule(Rule::on("s3", "GetBucketPolicy").resource("cdkd-artifacts-*").answer(
+        403,
+        "AccessDenied",
+        "denied",
+    ));
+    let said = install(&guarded).refuses("NoCredentials");
+    assert!(said.contains("may accept requests without TLS"), "{said}");
+    drop((interruption, no_policy));
     install(&["--tag", "cost=1"]).shows("is installed");
     assert!(api.bucket_exists(&format!("cdkd-assets-{ACCOUNT}-{REGION}")).unwrap());
 
