@@ -57,6 +57,8 @@ fn a_stack_changes_only_by_a_saved_plan_and_loses_only_named_data() {
     }
     run(api, &["release", "Prod", "--yes"]).refuses("RefusedByRule");
     assert_eq!(world.mutations(mark), [""; 0]);
+    world.try_deploy(app("three", "Q")).refused("RefusedByRule");
+    assert!(!run(api, &["status"]).shows("Prod").contains("failed"));
     run(api, &["rollback", "Prod"]).shows("deployed");
     assert_eq!(world.held("Prod"), "one");
 

@@ -86,7 +86,10 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         Some(summary) => (summary.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
             let left = UnfinishedState::of_error(error);
-            (StackSummary::new(&part.key, left.outcome()), Keep::Attempt(left))
+            let is_refused =
+                matches!(error.code(), Code::RefusedByRule | Code::DataLossRefused | Code::ApprovalRequired);
+            let keep = if is_refused && !part.started { Keep::Truth } else { Keep::Attempt(left) };
+            (StackSummary::new(&part.key, left.outcome()), keep)
         }
         None if part.started => {
             (StackSummary::new(&part.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
