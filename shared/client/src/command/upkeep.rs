@@ -188,7 +188,11 @@ impl Drift {
                         );
                     }
                 }
-                ended => terminal.print(&show::result(&ended?, output.json, terminal)),
+                Err(error) => {
+                    terminal.announce("the changes are noted in the state, so the next deploy undoes them");
+                    return Err(error);
+                }
+                Ok(response) => terminal.print(&show::result(&response, output.json, terminal)),
             }
         }
         Ok(())
