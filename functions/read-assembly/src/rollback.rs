@@ -96,38 +96,16 @@ pub(crate) async fn read_stacks(
     } else {
         Moment::find(release, &all)?
     };
-    let of_run =
-        all.iter().filter_map(|(key, it)| Some((key, it.entries.iter().find(|it| moment.is_of(it))?)));
-    let of_run: Vec<_> = of_run.filter(|(_, it)| it.occasion != Occasion::Follow).collect();
-    let entries = try_concurrently(
-        IN_FLIGHT,
-        of_run.iter().map(|(key, it)| invocation.state.revisions(key).read_entry(it)),
-    )
-    .await?;
-    let anchor = entries.first().cloned().unwrap_or_default();
-    let mut members: BTreeSet<RecordKey> = of_run.iter().map(|(key, _)| (*key).clone()).collect();
     // Undoing the last deploy concerns only what that has changed.
     let is_last = release == PREVIOUS || is_after_alarm;
-    if !is_last {
-        members.extend(anchor.keys());
-        members.extend(Box::pin(joined_since(invocation, &wanted, &moment, (&members, &entries))).await?);
-    }
+    let (members, anchor) = Box::pin(members(invocation, (&all, &wanted), (&moment, is_last))).await?;
     let mut warnings = Vec::new();
     if anchor.stacks.is_empty() && input.stacks.is_empty() && !is_last {
         warnings.push(format!("the history has only the stacks that the large run `{}` has changed: name others to include them", moment.run));
     }
-    for key in &members | &anchor.keys().collect() {
-        let why = match all.get(&key) {
-            None if !invocation.state.records().knows(&key).await? => "it has been destroyed",
-            Some(history)
-                if !wanted.contains_key(&key) && !moment.undone(&key, history).is_ok_and(<[_]>::is_empty) =>
-            {
-                "it is not selected"
-            }
-            _ => continue,
-        };
-        warnings.push(format!("{key} was part of the run `{}`, and does not go back: {why}", moment.run));
-    }
+    warnings.extend(
+        left_behind(invocation, (&all, &wanted), &moment, &members | &anchor.keys().collect()).await?,
+    );
     let chosen = wanted.iter().filter(|(key, _)| !input.stacks.is_empty() || members.contains(*key));
     let reads =
         chosen.map(|(key, history)| returning(invocation, (key, history), (&moment, is_last), &anchor));
@@ -146,12 +124,7 @@ pub(crate) async fn read_stacks(
     }
     input.moves.environments.extend(moves_back(&stacks)?);
     input.stacks.clear();
-    for (key, stack) in &stacks {
-        let (name, adopted) = (key.stack.as_str(), input.existing.of([key.stack.as_str(); 3]));
-        warnings.extend(stack.retained().into_iter().filter(|(id, _)| !adopted.contains_key(*id)).map(|(id, physical)| {
-            format!("`{name}.{id}` is created anew, although the earlier one was left in AWS: `--adopt {name}:{id}={physical}` takes that back")
-        }));
-    }
+    warnings.extend(stacks.iter().flat_map(|(key, stack)| retained(key, stack, input)));
 
     let (mut descriptions, mut repeated, mut newer) = (BTreeMap::new(), Repeated::new(), Vec::new());
     for (key, Returning { record, revision, .. }) in stacks {
@@ -176,6 +149,57 @@ pub(crate) async fn read_stacks(
         repeated,
         Rollback { moment, is_after_alarm, names, newer, order: order_of(&anchor), warnings },
     ))
+}
+
+/// Returns the stacks that belong to the run of a moment, and one of the entries of that run.
+async fn members(
+    invocation: &Invocation,
+    (all, wanted): (&Histories, &Histories),
+    (moment, is_last): (&Moment, bool),
+) -> Result<(BTreeSet<RecordKey>, Entry)> {
+    let of_run =
+        all.iter().filter_map(|(key, it)| Some((key, it.entries.iter().find(|it| moment.is_of(it))?)));
+    let of_run: Vec<_> = of_run.filter(|(_, it)| it.occasion != Occasion::Follow).collect();
+    let reads = of_run.iter().map(|(key, it)| invocation.state.revisions(key).read_entry(it));
+    let entries = try_concurrently(IN_FLIGHT, reads).await?;
+    let anchor = entries.first().cloned().unwrap_or_default();
+    let mut members: BTreeSet<RecordKey> = of_run.iter().map(|(key, _)| (*key).clone()).collect();
+    if !is_last {
+        members.extend(anchor.keys());
+        members.extend(Box::pin(joined_since(invocation, wanted, moment, (&members, &entries))).await?);
+    }
+    Ok((members, anchor))
+}
+
+/// Returns a warning for each of these stacks of the run that does not go back.
+async fn left_behind(
+    invocation: &Invocation,
+    (all, wanted): (&Histories, &Histories),
+    moment: &Moment,
+    keys: BTreeSet<RecordKey>,
+) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for key in keys {
+        let has_changed = |history| !moment.undone(&key, history).is_ok_and(<[_]>::is_empty);
+        let why = match all.get(&key) {
+            None if !invocation.state.records().knows(&key).await? => "it has been destroyed",
+            Some(history) if !wanted.contains_key(&key) && has_changed(history) => "it is not selected",
+            _ => continue,
+        };
+        warnings.push(format!("{key} was part of the run `{}`, and does not go back: {why}", moment.run));
+    }
+    Ok(warnings)
+}
+
+/// Returns a warning for each resource that a later deploy has left in AWS, unless the input takes it back.
+fn retained(key: &RecordKey, stack: &Returning, input: &DeployInput) -> Vec<String> {
+    let (name, adopted) = (key.stack.as_str(), input.existing.of([key.stack.as_str(); 3]));
+    let warning = |(id, physical)| {
+        format!(
+            "`{name}.{id}` is created anew, although the earlier one was left in AWS: `--adopt {name}:{id}={physical}` takes that back"
+        )
+    };
+    stack.retained().into_iter().filter(|(id, _)| !adopted.contains_key(*id)).map(warning).collect()
 }
 
 /// Adds the other stacks of moves that are not finished, as they are. A run makes its moves before any stack has an entry.
