@@ -123,6 +123,30 @@ def _refuse_to_delete_served_deployments(handlers: dict[str, Any]) -> None:
     handlers["delete"] = delete_unless_served
 
 
+def _overwrite(api: str, definition: dict[str, Any]) -> None:
+    """Replaces the routes of an API by those of an OpenAPI definition, as ``PutRestApi`` does in the mode ``overwrite``."""
+    service, routes = _service(), _routes({"RestApiId": api})
+    for identifier, route in list(routes.items()):
+        route["resourceMethods"] = {}
+        if route["path"] != "/":
+            del routes[identifier]
+    schemes = service._import_security_schemes(api, definition)
+    for path, item in definition.get("paths", {}).items():
+        service._import_path_item(api, path, item, schemes, definition.get("security"))
+
+
+def _update_definitions_in_place(handlers: dict[str, Any]) -> None:
+    """A new ``Body`` needs no interruption (CloudFormation Template Reference, ``AWS::ApiGateway::RestApi``)."""
+    update = handlers["update"]
+
+    def update_in_place(api: str, old: Properties, new: Properties, *rest: Any, **named: Any) -> Any:
+        if isinstance(new.get("Body"), dict) and new["Body"] != old.get("Body"):
+            _overwrite(api, new["Body"])
+        return update(api, {**old, "Body": new.get("Body")}, new, *rest, **named)
+
+    handlers["update"] = update_in_place
+
+
 def install() -> None:
     from ministack.services.cloudformation import provisioners
 
@@ -135,3 +159,4 @@ def install() -> None:
     for kind, check in checks.items():
         _check_before_create(handlers[f"AWS::ApiGateway::{kind}"], check)
     _refuse_to_delete_served_deployments(handlers["AWS::ApiGateway::Deployment"])
+    _update_definitions_in_place(handlers["AWS::ApiGateway::RestApi"])

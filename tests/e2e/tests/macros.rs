@@ -35,7 +35,8 @@ fn a_function_of_sam_with_an_alias_an_api_and_a_table_is_created_changed_and_des
         .unwrap();
     let app = |number: u32| {
         let code = format!(
-            "import os\ndef handler(event, context):\n    return [{number}, 'Größe', os.environ['TOKEN']]\n"
+            "import os\ndef handler(event, context):\n    if 'path' in event: return {{'statusCode': 200, 'body': '{number}'}}\n    \
+             return [{number}, 'Größe', os.environ['TOKEN']]\n"
         );
         Stack::new(
             stack,
@@ -52,7 +53,7 @@ fn a_function_of_sam_with_an_alias_an_api_and_a_table_is_created_changed_and_des
                         "InlineCode": code, "Handler": "index.handler", "AutoPublishAlias": { "Ref": "Alias" },
                         "Environment": { "Variables": { "TOKEN": { "Ref": "Token" } } },
                         "Policies": [{ "DynamoDBReadPolicy": { "TableName": { "Ref": "Table" } } }],
-                        "Events": { "Get": { "Type": "Api", "Properties": { "Path": "/", "Method": "get" } } },
+                        "Events": { "Get": { "Type": "Api", "Properties": { "Path": format!("/v{number}"), "Method": "get" } } },
                     })),
                 },
             }),
@@ -64,8 +65,13 @@ fn a_function_of_sam_with_an_alias_an_api_and_a_table_is_created_changed_and_des
     assert_eq!((expansions(&world, mark), live()), (1, json!([1, "Größe", SECRET])));
     let table = json!({ "TableName": world.physical_id(stack, "Table") });
     api.json(Json::DynamoDb, "DescribeTable", &table).unwrap();
-    let stage = format!("/restapis/{}/stages/Prod", world.physical_id(stack, "ServerlessRestApi"));
-    api.rest_ok("apigateway", http::Method::GET, &stage, &[], &[]).unwrap();
+    let stage = format!("/_aws/execute-api/{}/Prod", world.physical_id(stack, "ServerlessRestApi"));
+    let served = || {
+        let responses =
+            ["v1", "v2"].map(|path| api.plain(http::Method::GET, &format!("{stage}/{path}"), &[]).unwrap());
+        responses.map(|response| (response.status == 200).then(|| response.text()))
+    };
+    assert_eq!(served(), [Some("1".to_owned()), None]);
 
     // The parameter keeps its value, which SAM has made a part of a logical id.
     let mark = world.mark();
@@ -73,6 +79,10 @@ fn a_function_of_sam_with_an_alias_an_api_and_a_table_is_created_changed_and_des
     let lost = world.rule(Rule::on("cloudformation", "CreateChangeSet").nth(1).drop_after());
     world.deploy(app(2));
     assert_eq!((lost.fired(), empty_stacks(&world), live()), (1, 0, json!([2, "Größe", SECRET])));
+    assert_eq!(served(), [None, Some("2".to_owned())]);
+    let mark = world.mark();
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": [stack] })).output();
+    assert_eq!((expansions(&world, mark), served()), (0, [Some("1".to_owned()), None]));
     assert_eq!(world.find(SECRET), [""; 0]);
 
     let broken =
