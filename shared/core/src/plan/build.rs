@@ -102,6 +102,7 @@ pub fn build(
     }
     let deletes = deletes_in(tree, record)?;
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
+    warnings.extend(super::parts::warnings(applies.iter().chain(&deletes)));
     let mut plan = Plan {
         parameters: tree.parameters("", ValueSources { resources: &planned_values, imports })?,
         nested: nested::stack_ids(tree),

@@ -33,7 +33,7 @@ pub fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
 /// Plans the destroy of a stack, which deletes everything on record except what is retained.
 pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Result<Plan> {
     let deletes = deletes_but(key, record, |_| false, retained)?;
-    Ok(Plan { deletes, ..Plan::new(key) })
+    Ok(Plan { warnings: super::parts::warnings(deletes.iter()), deletes, ..Plan::new(key) })
 }
 
 /// The resources that a run leaves in AWS, whatever their policies.

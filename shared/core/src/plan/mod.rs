@@ -17,6 +17,7 @@ pub mod losses;
 mod nested;
 mod order;
 pub mod ownership;
+mod parts;
 mod permissions;
 mod planned_values;
 pub mod provenance;

@@ -33,6 +33,7 @@ mod media;
 mod messaging;
 mod monitoring;
 mod networking;
+mod parts;
 mod rds;
 mod security;
 mod snapshots;
@@ -51,6 +52,7 @@ pub use databases::is_table_stream;
 pub use grants::{granting_properties, open_settings};
 pub use iam::is_of_iam;
 pub use load_balancing::is_list_of_settings;
+pub use parts::is_deleted_with;
 pub use snapshots::{Snapshot, snapshot};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,

@@ -1,0 +1,61 @@
+//! Warns of retained resources that AWS deletes all the same, because they are parts of one that is deleted.
+//!
+//! SAM retains every version of a function, and CDK can retain versions and deployments.
+
+use super::Step;
+use crate::json::strings;
+use crate::resource_types::is_deleted_with;
+use crate::state::ResourceState;
+
+/// Whether a resource names another one as its whole, by the physical id or by an ARN that ends with it.
+fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
+    let id = whole.physical_id();
+    is_deleted_with(part.resource_type(), whole.resource_type())
+        && strings(part.properties())
+            .any(|text| text.strip_suffix(id).is_some_and(|head| head.is_empty() || head.ends_with(':')))
+}
+
+/// Returns a warning for each step that retains a part of what another step deletes, or may delete.
+pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
+    let leaving = steps.filter(|step| step.removes()).filter_map(|step| Some((step, step.before.as_ref()?)));
+    let (retained, deleted): (Vec<_>, Vec<_>) = leaving.partition(|(step, _)| step.retains());
+    let warning = |(part, state): (&Step, &ResourceState)| {
+        let (whole, _) = deleted.iter().find(|(_, whole)| is_part_of(state, whole))?;
+        Some(format!(
+            "`{}` is retained, but AWS deletes it together with `{}`",
+            part.logical_id, whole.logical_id
+        ))
+    };
+    retained.into_iter().filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::plan::{Retained, destroy};
+    use crate::references::testing::{key, record};
+
+    #[test]
+    fn a_retained_version_does_not_outlive_its_function() {
+        let warnings = |policy: &str, function: &str| {
+            let states = json!({
+                "It": { "resourceType": "AWS::Lambda::Function", "physicalId": "it", "deletionPolicy": policy },
+                "Version": {
+                    "resourceType": "AWS::Lambda::Version", "physicalId": "it:1", "deletionPolicy": "Retain",
+                    "properties": { "FunctionName": function },
+                },
+            });
+            destroy(&key("P"), &record("P", json!({ "resources": states })), &Retained::default())
+                .unwrap()
+                .warnings
+        };
+        for function in ["it", "arn:aws:lambda:us-east-1:123456789012:function:it"] {
+            assert_eq!(
+                warnings("Delete", function),
+                ["`Version` is retained, but AWS deletes it together with `It`"]
+            );
+        }
+        assert_eq!([warnings("Retain", "it"), warnings("Delete", "audit")].concat(), [""; 0]);
+    }
+}
