@@ -151,6 +151,7 @@ pub enum Setting {
     Tag(Option<u8>),
     Protected(bool),
     Broken(bool),
+    Macro(bool),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -164,6 +165,8 @@ pub struct Stack {
     pub is_protected: bool,
     /// Whether it has a last resource that AWS refuses.
     pub is_broken: bool,
+    /// Whether CloudFormation has to expand its templates.
+    pub has_macro: bool,
 }
 
 impl Stack {
@@ -292,6 +295,7 @@ impl Apps {
                     Setting::Tag(tag) => stack.tag = tag,
                     Setting::Protected(is_on) => stack.is_protected = is_on,
                     Setting::Broken(is_on) => stack.is_broken = is_on,
+                    Setting::Macro(is_on) => stack.has_macro = is_on,
                 }
             }
             Edit::Revert(app) => {

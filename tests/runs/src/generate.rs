@@ -52,6 +52,8 @@ pub enum Feature {
     /// Stacks that are pruned or expire.
     Leaving,
     Rules,
+    /// Templates that CloudFormation has to expand.
+    Macros,
 }
 
 struct Generator {
@@ -247,6 +249,9 @@ impl Generator {
             if let Some(setting) = self.setting() {
                 self.edits.push(Edit::Set(stack, setting));
             }
+            if self.has(Feature::Macros, 30) {
+                self.edits.push(Edit::Set(stack, Setting::Macro(true)));
+            }
         }
         let mut steps = Vec::new();
         if self.has(Feature::Adopt, 50) {
@@ -330,6 +335,7 @@ impl Generator {
                 self.unexport(&name);
                 return Some(());
             }
+            90..93 if self.has(Feature::Macros, 100) => Edit::Set(stack, Setting::Macro(self.chance(60))),
             _ => Edit::Set(stack, self.setting()?),
         };
         self.edits.push(edit);

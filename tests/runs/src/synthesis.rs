@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::app::{INNER, Kind, Resource, Role, Source, Stack, StackName, is_nested};
 use crate::aws::cloud::{LAYER, PARAMETER, POWERLESS, QUEUE, TOO_LONG};
-use crate::aws::cloudformation::NESTED;
+use crate::aws::cloudformation::{NESTED, macros};
 use crate::aws::lambda::EXEC_ROLE;
 use crate::aws::{ACCOUNT, CDK_BUCKET, LEAKED, REGION, SECRET, reference_to, role_arn};
 
@@ -90,7 +90,9 @@ impl<'s> Templates<'s> {
 
     /// Returns the key of the nested template as an asset.
     pub fn nested_key(&self) -> String {
-        format!("{}.json", Digest::of(self.nested.to_string().as_bytes()))
+        let content =
+            if self.stack.has_macro { macros::unexpanded(&self.nested) } else { self.nested.to_string() };
+        format!("{}.json", Digest::of(content.as_bytes()))
     }
 
     const fn of(&mut self, is_nested: bool) -> &mut Value {
@@ -167,8 +169,10 @@ pub fn assembly(
     for (name, stack) in app {
         let templates = Templates::new(stack, versions[name]);
         let layers = stack.resources.values().filter(|resource| resource.kind == Kind::Layer);
-        let nested =
-            stack.has_nested().then(|| (templates.nested_key(), templates.nested.to_string().into_bytes()));
+        let written = |template: &Value| {
+            if stack.has_macro { macros::unexpanded(template) } else { template.to_string() }.into_bytes()
+        };
+        let nested = stack.has_nested().then(|| (templates.nested_key(), written(&templates.nested)));
         let mut assets = json!({ "version": "36.0.0", "files": {} });
         for (key, content) in layers.map(|layer| (asset_of(layer), content_of(layer))).chain(nested) {
             assets["files"][&key[..64]] = json!({
@@ -194,7 +198,7 @@ pub fn assembly(
             "dependencies": needs.collect::<Value>(), "properties": properties,
         });
         files.insert(format!("{assets_id}.json"), assets.to_string().into_bytes());
-        files.insert(template_file, templates.root.to_string().into_bytes());
+        files.insert(template_file, written(&templates.root));
     }
     let manifest = json!({ "version": "36.0.0", "artifacts": artifacts });
     files.insert("manifest.json".to_owned(), manifest.to_string().into_bytes());

@@ -6,7 +6,7 @@ use cdkd_aws::settings;
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
 
-use super::{Request, Stack, Stacks, name_of, template_at};
+use super::{Request, Stack, Stacks, macros, name_of, template_at};
 use crate::aws::faults::failure;
 use crate::aws::http::Form;
 use crate::aws::services::unknown;
@@ -16,7 +16,7 @@ use crate::runtime;
 /// How long an operation takes, in milliseconds.
 const OPERATION: i64 = 700;
 
-fn invalid(message: &str) -> Failure {
+pub(super) fn invalid(message: &str) -> Failure {
     failure(400, "ValidationError", message)
 }
 
@@ -28,7 +28,7 @@ fn members<'f>(form: &'f Form, list: &'f str) -> impl Iterator<Item = impl Fn(&s
         .map(move |number| move |field: &str| form.get(&format!("{list}.member.{number}.{field}")))
 }
 
-fn request(form: &Form, name: &str, before: Option<&Stack>) -> Result<Request, Failure> {
+pub(super) fn request(form: &Form, name: &str, before: Option<&Stack>) -> Result<Request, Failure> {
     let template = match form.get("TemplateBody") {
         Some(body) => serde_json::from_str(body).map_err(|error| error.to_string()),
         None => template_at(&form["TemplateURL"]),
@@ -75,6 +75,9 @@ pub fn answer(account: &Account, form: &Form, is_of_function: bool) -> Result<Va
     let stacks: &mut Stacks = &mut account.cloudformation.borrow_mut();
     let (action, given) = (form["Action"].as_str(), form.get("StackName").map_or("", String::as_str));
     let name = name_of(given);
+    if name.starts_with(macros::EMPTY_STACKS) {
+        return macros::answer(stacks, form, name);
+    }
     let found = stacks.by_name.get(name).filter(|stack| given == name || given == stack.id);
     let stack = found.ok_or_else(|| invalid(&format!("Stack with id {given} does not exist")));
     let is_busy = is_of_function && found.is_some_and(|stack| stack.busy_until > runtime::now());

@@ -1,6 +1,7 @@
 //! The stacks of CloudFormation: they create and import resources, export values, and refuse to change an export in use.
 
 pub mod api;
+pub mod macros;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,6 +66,8 @@ pub struct Request {
 pub struct Stacks {
     pub by_name: BTreeMap<String, Stack>,
     change_sets: BTreeMap<String, Request>,
+    /// The processed templates of the empty stacks in which macros have run.
+    expansions: BTreeMap<String, Value>,
     serial: u64,
 }
 
