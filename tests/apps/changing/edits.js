@@ -47,6 +47,12 @@ module.exports = {
   "add-schedule": on("nightly"),
   "remove-schedule": off("nightly"),
 
+  // A function of the Serverless Application Model, for which CloudFormation expands the whole template
+  "add-sam-function": on("sam"),
+  "remove-sam-function": off("sam"),
+  "new-sam-code": next("samCode", (state) => state.sam),
+  "move-sam-function": swap("samIn", "web", "nested", (state) => state.sam),
+
   // The API
   "add-route": addRoute,
   "remove-route": edit((state) => state.routes.pop(), (state) => state.routes.length > 1),

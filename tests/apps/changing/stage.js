@@ -17,8 +17,8 @@ const firstState = () => ({
   dataStack: "Data", apiStack: "Api", webStack: "Web",
   ordersId: "Orders", uploadsId: "Uploads", failedId: "Failed", topicId: "News", secretId: "Token",
   handlerId: "Handler", apiId: "Rest", flowId: "Flow", seedId: "Seed", settingId: "Setting",
-  sessionsIn: "data", scratchIn: "data", workerIn: "web", settingIn: "nested",
-  code: 1, layer: 1, greeting: 1, workerCode: 1, page: 1, seed: 1, seedCode: 1, setting: 1, sessionKey: 1,
+  sessionsIn: "data", scratchIn: "data", workerIn: "web", settingIn: "nested", samIn: "web",
+  code: 1, layer: 1, greeting: 1, workerCode: 1, page: 1, seed: 1, seedCode: 1, samCode: 1, setting: 1, sessionKey: 1,
   memory: 128, runtime: "PYTHON_3_12", visibility: 60, batch: 5, stageName: "v1", suffix: ".jpg",
   routes: ["GET /orders"], routesMade: 0, scratch: "emptied", reportsPolicy: true, announces: true, readsSecret: true,
 });
@@ -189,6 +189,13 @@ class Shop extends cdk.Stage {
       stringValue: `${state.setting}`,
     });
     if (state.alarm) worker.metricErrors().createAlarm(nested, "WorkerFails", { threshold: 1, evaluationPeriods: 1 });
+    if (state.sam) {
+      new cdk.aws_sam.CfnFunction(state.samIn === "nested" ? nested : stack, "Report", {
+        runtime: "python3.13", handler: "index.handler", inlineCode: `def handler(event, context): return ${state.samCode}`,
+        autoPublishAlias: "live", environment: { variables: { REPORTS: "daily" } },
+        policies: [{ dynamoDbReadPolicy: { tableName: this.stores.orders.tableName } }],
+      });
+    }
     if (state.output) new cdk.CfnOutput(stack, "WorkerName", { value: worker.functionName });
   }
 }

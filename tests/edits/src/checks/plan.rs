@@ -22,7 +22,16 @@ impl Plan {
     pub fn of(stacks: &[Value]) -> Self {
         let rows = stacks.iter().flat_map(|stack| {
             let address = |row: &Value| format!("{}.{}", text(&stack["stack"]), text(&row["id"]));
-            items(&stack["resources"]).iter().map(move |row| (address(row), row.clone()))
+            items(&stack["resources"]).iter().map(move |row| {
+                let mut row = row.clone();
+                if stack["warnings"]
+                    .to_string()
+                    .contains(&format!("`{}` is retained, but AWS deletes", text(&row["id"])))
+                {
+                    row["operation"] = Value::from("delete");
+                }
+                (address(&row), row)
+            })
         });
         let moves = stacks.iter().flat_map(|stack| items(&stack["moves"]));
         let address = |it: &Value| format!("{}.{}", text(&it["stack"]), text(&it["logicalId"]));

@@ -35,16 +35,15 @@ pub fn add(survey: &mut Survey<'_>) -> Result<()> {
 
 fn add_function(survey: &mut Survey<'_>, function: &Value) -> Result<()> {
     let (name, arn) = (text(&function["FunctionName"]), text(&function["FunctionArn"]));
-    let mut description = settings(function);
     let mut found = survey.get("lambda", &format!("{FUNCTIONS}/{name}"))?;
+    let mut description = settings(survey, &found)?;
     description["Tags"] = found["Tags"].take();
-    if let Some(code) = inline_code(survey, text(&found["Code"]["Location"]))? {
-        description["CodeSha256"] = json!(code);
-    }
     survey.add("AWS::Lambda::Function", name, description);
     for version in items(&survey.get("lambda", &format!("{FUNCTIONS}/{name}/versions"))?["Versions"]) {
         if version["Version"] != "$LATEST" {
-            survey.add("AWS::Lambda::Version", text(&version["FunctionArn"]), settings(version));
+            let found = survey
+                .get("lambda", &format!("{FUNCTIONS}/{name}?Qualifier={}", text(&version["Version"])))?;
+            survey.add("AWS::Lambda::Version", text(&version["FunctionArn"]), settings(survey, &found)?);
         }
     }
     let mut policies = vec![format!("{FUNCTIONS}/{name}/policy")];
@@ -75,8 +74,13 @@ fn inline_code(survey: &Survey<'_>, location: &str) -> Result<Option<String>> {
     Ok(Some(format!("{name}: {}", String::from_utf8_lossy(code))))
 }
 
-fn settings(function: &Value) -> Value {
+/// Describes a function or a version from the response of `GetFunction`.
+fn settings(survey: &Survey<'_>, found: &Value) -> Result<Value> {
+    let function = &found["Configuration"];
     let mut settings = only(function, SETTINGS);
+    if let Some(code) = inline_code(survey, text(&found["Code"]["Location"]))? {
+        settings["CodeSha256"] = json!(code);
+    }
     settings["Layers"] = items(&function["Layers"]).iter().map(|layer| layer["Arn"].clone()).collect();
-    settings
+    Ok(settings)
 }
