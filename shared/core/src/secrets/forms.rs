@@ -103,6 +103,9 @@ impl Form {
     }
 
     fn find(&self, within: &Haystack<'_>, found: &mut Vec<Range<usize>>) {
+        if within.text.len() < self.text.len() {
+            return;
+        }
         let lower_case = || Zeroizing::new(within.text.to_ascii_lowercase());
         let text = if self.ignores_case { within.lower_case.get_or_init(lower_case) } else { within.text };
         for start in occurrences(text, &self.text) {
@@ -187,13 +190,14 @@ impl Forms {
 }
 
 /// Returns the positions of all occurrences, which may overlap.
+///
+/// Most texts are so short that preparing a search for the whole form takes longer than looking for its first byte. A prepared
+/// search cannot be kept, because its copy of the plaintext would stay in memory.
 fn occurrences<'t>(text: &'t str, form: &'t str) -> impl Iterator<Item = usize> + 't {
-    let mut from = 0;
-    std::iter::from_fn(move || {
-        let start = from + memmem::find(text.as_bytes().get(from..)?, form.as_bytes())?;
-        from = start + text.get(start..)?.chars().next()?.len_utf8();
-        Some(start)
-    })
+    let (text, form) = (text.as_bytes(), form.as_bytes());
+    let beginnings = text.get(..(text.len() + 1).saturating_sub(form.len())).unwrap_or_default();
+    memchr::memchr_iter(form.first().copied().unwrap_or_default(), beginnings)
+        .filter(move |start| text.get(*start..).is_some_and(|rest| rest.starts_with(form)))
 }
 
 /// Returns the plaintext as it is written inside of a JSON string, if that differs.
