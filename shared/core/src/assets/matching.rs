@@ -141,7 +141,9 @@ fn key_or_tag(kind: StorageKind, text: &str, continues_unknown: bool) -> Option<
                 text
             };
             let key = path.strip_prefix('/')?;
-            let end = key.find(|c: char| c.is_whitespace() || "\"'`\\,;()<>[]{}$*?#&|=".contains(c));
+            let end = key.find(|c: char| {
+                !c.is_ascii_alphanumeric() && (c.is_whitespace() || "\"'`\\,;()<>[]{}$*?#&|=".contains(c))
+            });
             split_at_or_end(key, end)
         }
         StorageKind::Repository => {

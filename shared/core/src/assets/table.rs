@@ -250,34 +250,33 @@ impl AssetRedirections {
     /// on purpose are accepted (rule A27).
     pub fn audit(&self, value: &Value) -> Vec<Finding> {
         let mut audit = Audit { table: self, path: Vec::new(), found: Vec::new() };
-        if let Some(common_ending) = self.common_ending() {
-            audit.check_value(common_ending, value);
+        if !self.is_empty() {
+            audit.check_value(value);
         }
         audit.found
     }
 
     /// Finds the names of the old storage in a text, in order, and decides what happens to each.
-    pub(super) fn occurrences<'t, 'x>(
+    fn occurrences<'t>(
         &'t self,
-        text: &'x str,
-        before: &'x Neighbour<'x>,
-        after: &'x Neighbour<'x>,
-    ) -> impl Iterator<Item = (Range<usize>, Action<'t>)> {
-        let common_ending = self.common_ending();
-        let ends = common_ending.into_iter().flat_map(move |common_ending| {
-            let len = common_ending.needle().len();
-            common_ending.find_iter(text.as_bytes()).map(move |at| at + len)
-        });
-        // One name may end with another one. Then the characters before it decide which of them is meant.
-        ends.flat_map(move |end| self.redirections.iter().map(move |known| (end, known))).filter_map(
-            move |(end, known)| {
-                let start = end.checked_sub(known.from.len())?;
-                if text.as_bytes().get(start..end)? != known.from.as_bytes() {
-                    return None;
+        (before, text, after): (&Neighbour<'_>, &str, &Neighbour<'_>),
+        mut each: impl FnMut(Range<usize>, Action<'t>),
+    ) {
+        let Some(common_ending) = self.common_ending() else { return };
+        let mut end = 0;
+        while let Some(at) = text.as_bytes().get(end..).and_then(|rest| common_ending.find(rest)) {
+            end += at + common_ending.needle().len();
+            let head = text.as_bytes().get(..end).unwrap_or_default();
+            // One name may end with another one. Then the characters before it decide which of them is meant.
+            for known in self.redirections.iter().filter(|known| head.ends_with(known.from.as_bytes())) {
+                let range = end - known.from.len()..end;
+                if let Some(action) =
+                    decide(&self.known_assets(), known, (before, text, after), range.clone())
+                {
+                    each(range, action);
                 }
-                Some((start..end, decide(&self.known_assets(), known, (before, text, after), start..end)?))
-            },
-        )
+            }
+        }
     }
 
     /// Replaces the names of the old storage in values of the last deploy. Returns `None` if there are none.
@@ -302,12 +301,10 @@ impl AssetRedirections {
         mut keep: impl FnMut(String),
     ) -> Vec<(Range<usize>, usize)> {
         let mut found = Vec::new();
-        for (range, action) in self.occurrences(text, before, after) {
-            match action {
-                Action::Redirect(known) => found.push((range, known)),
-                Action::Keep(reference) => keep(reference),
-            }
-        }
+        self.occurrences((before, text, after), |range, action| match action {
+            Action::Redirect(known) => found.push((range, known)),
+            Action::Keep(reference) => keep(reference),
+        });
         // Replacing from the end keeps the ranges of earlier names valid.
         for (range, known) in found.iter().rev() {
             text.replace_range(range.clone(), &known.to);
@@ -328,20 +325,20 @@ enum Segment<'v> {
 }
 
 impl<'v> Audit<'v> {
-    fn check_value(&mut self, common_ending: &Finder<'_>, value: &'v Value) {
+    fn check_value(&mut self, value: &'v Value) {
         match value {
-            Value::String(text) if common_ending.find(text.as_bytes()).is_some() => self.check_text(text),
+            Value::String(text) => self.check_text(text),
             Value::Array(items) => {
                 for (n, item) in items.iter().enumerate() {
                     self.path.push(Segment::Index(n));
-                    self.check_value(common_ending, item);
+                    self.check_value(item);
                     self.path.pop();
                 }
             }
             Value::Object(fields) => {
                 for (key, field) in fields {
                     self.path.push(Segment::Key(key));
-                    self.check_value(common_ending, field);
+                    self.check_value(field);
                     self.path.pop();
                 }
             }
@@ -349,17 +346,16 @@ impl<'v> Audit<'v> {
         }
     }
 
-    /// Adds the places in a text that contains the common ending.
-    #[cold]
+    /// Adds the places in a text.
     fn check_text(&mut self, text: &str) {
-        for (_, action) in self.table.occurrences(text, &Neighbour::NOTHING, &Neighbour::NOTHING) {
-            let Action::Redirect(known) = action else { continue };
+        self.table.occurrences((&Neighbour::NOTHING, text, &Neighbour::NOTHING), |_, action| {
+            let Action::Redirect(known) = action else { return };
             let path = self.path.iter().map(|segment| match segment {
                 Segment::Key(key) => (*key).to_owned(),
                 Segment::Index(index) => index.to_string(),
             });
             self.found.push(Finding { path: path.collect(), from: known.from.clone(), to: known.to.clone() });
-        }
+        });
     }
 }
 

@@ -176,10 +176,7 @@ impl Rewriter<'_> {
     /// Redirects the references in a value between two neighbours. Returns whether anything changed.
     fn redirect_value(&mut self, value: &mut Value, before: &Neighbour<'_>, after: &Neighbour<'_>) -> bool {
         match value {
-            Value::String(text) => {
-                self.table.may_contain_name(text.as_bytes())
-                    && !self.redirect_text(text, before, after).is_empty()
-            }
+            Value::String(text) => !self.redirect_text(text, before, after).is_empty(),
             Value::Array(items) => self.redirect_each(items, &Neighbour::NOTHING, &Neighbour::NOTHING),
             Value::Object(fields) => match function_call(fields).map(|(name, _)| function_kind(name)) {
                 Some(FunctionKind::Text) => self.redirect_expression(value, before, after),
