@@ -1,6 +1,6 @@
 //! Measures how much longer publishing takes than the calls that it needs, and the memory for a large folder.
 
-use cdkd_test_support::{Archive, LocalAws, Options, build_tool};
+use cdkd_test_support::{Archive, LocalAws, Options, workspace};
 use serde_json::{Value, json};
 
 use super::{Row, local_aws, median, tool};
@@ -19,6 +19,7 @@ const RESIDENT: f64 = 200.0;
 
 /// Starts an emulator and publishes in it from a separate process.
 pub fn measure() -> Result<Vec<Row>, String> {
+    super::build_program("publish-bench")?;
     let aws = local_aws(&Options::default())?;
     let mut rows = many(&aws)?;
     rows.push(large(&aws)?);
@@ -99,7 +100,7 @@ fn payload(aws: &LocalAws, name: &str, assembly: &str, files: &[Value]) -> Resul
 
 /// Runs the function in a process of its own, with this emulator.
 fn run(aws: &LocalAws, task: &Value) -> Result<Value, String> {
-    let program = build_tool("publish-bench")?;
+    let program = workspace::target().join("release/publish-bench");
     tool(&program, &aws.api().endpoint(), aws.runs_bucket(), task)
 }
 

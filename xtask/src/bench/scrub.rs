@@ -77,13 +77,15 @@ pub fn measure() -> Result<Vec<Row>, String> {
         }
         Ok(())
     };
-    // Records, templates, journals, and the index of the region are listed apart.
+    // Beside the pages of the records, templates, journals, marks of drift, and the index of the region are listed.
     let (pages, secrets) = (f64::from(RECORDS.div_ceil(1000)) + 4.0, f64::from(SECRETS));
     requests("first search", f64::from(RECORDS), pages, secrets)?;
     run(&direct, &["change"])?;
-    // One of them refers to a secret.
-    requests("10 records changed", 10.0, pages + 1.0, secrets + 1.0)?;
-    requests("nothing changed", 0.0, pages + 1.0, secrets)?;
+    // The new versions begin another page, and a search deletes the earlier version of what it remembers.
+    let pages = pages + 2.0;
+    // One of the changed records refers to a secret.
+    requests("10 records changed", 10.0, pages, secrets + 1.0)?;
+    requests("nothing changed", 0.0, pages, secrets)?;
 
     let found = run(&direct, &["forget", "gets", "search"].repeat(ROUNDS))?;
     let seconds = |step: &str| {
