@@ -479,6 +479,24 @@ fn e29_an_export_moves_from_one_stack_to_another() {
 }
 
 #[test]
+fn e4_an_export_that_is_held_after_a_move_cannot_be_taken_back_alone() {
+    let world = world_of_cloud_control();
+    let app = |first: &[&str], second: &[&str]| {
+        App::from([producer("BackA", first), producer("BackB", second), consumer("BackC", &["back"])])
+    };
+    world.deploy(app(&["back"], &[]));
+    world.fail(PARAMETER, "UPDATE", "BackC");
+    world.try_deploy(app(&[], &["back"])).refused("ProvisioningFailed");
+    assert_eq!(world.held("BackC"), world.exported("BackA", "back"));
+
+    let cause = world.try_deploy(producer("BackA", &["back"])).refused("ExportNameTakenError");
+    says(&cause, &["`back`", "BackB"]);
+    world.deploy(app(&["back"], &[]));
+    assert_eq!(world.held("BackC"), world.exported("BackA", "back"));
+    settled(&world, &["BackA", "BackB", "BackC"]);
+}
+
+#[test]
 fn e4_two_stacks_of_a_run_do_not_export_one_name() {
     let world = world();
     let app = [producer("SameA", &["same"]), producer("SameB", &["same"])];

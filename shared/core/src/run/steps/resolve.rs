@@ -450,6 +450,9 @@ impl UnplannedStack {
                     step.exports.extend(exports);
                 }
                 let mut changes = StackChanges::new(&before, listing, &references, &doomed, reads);
+                if let Some(deployed) = self.deployed.templates.get(path) {
+                    changes.claim_returning(deployed, &stack.template);
+                }
                 changes.set_certain(certain, &plan);
                 parts.insert(path.to_owned(), changes);
             }
@@ -577,6 +580,18 @@ impl StackChanges {
     ) -> Self {
         let difference = exports::difference(before, &listing, references, doomed);
         Self { listing, difference, reads, certain: BTreeSet::new() }
+    }
+
+    /// Claims the exports that the deployed template does not have. One may still be on record for its consumers, although another
+    /// stack has taken the name since (rule E4).
+    fn claim_returning(&mut self, deployed: &Template, next: &Template) {
+        for (name, entry) in self.listing.entries.iter().filter(|(_, entry)| entry.export) {
+            let [before, now] =
+                [deployed, next].map(|it| it.outputs.get(&entry.output).map(|it| &it.export_name));
+            if before != now && !self.difference.claims.contains(name) {
+                self.difference.claims.push(name.clone());
+            }
+        }
     }
 
     /// `undoubted` are the outputs and exports that are known with every doubt.
