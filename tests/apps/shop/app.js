@@ -69,7 +69,8 @@ class Orders extends cdk.Stack {
       removalPolicy: RemovalPolicy.DESTROY,
     });
     const client = users.addClient("Website", { authFlows: { userPassword: true } });
-    const api = new apigateway.RestApi(this, "Api", { deployOptions: { stageName: "v1" } });
+    // The role for logs is a setting of the whole region, which `cdkdctl verify` must not change.
+    const api = new apigateway.RestApi(this, "Api", { cloudWatchRole: false, deployOptions: { stageName: "v1" } });
     const authorizer = new apigateway.CognitoUserPoolsAuthorizer(this, "Customers", { cognitoUserPools: [users] });
     const resource = api.root.addResource("orders", {
       defaultCorsPreflightOptions: { allowOrigins: apigateway.Cors.ALL_ORIGINS },

@@ -121,3 +121,28 @@ pub fn write(package: &Path) -> Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_apps_that_run_in_real_accounts_leave_nothing_behind() {
+        let mut templates = 0;
+        for (app, variant) in VERIFIED.iter().flat_map(|app| [(app, "cdk.out"), (app, "cdk.out.changed")]) {
+            let files =
+                Archive::of_folder(&workspace::root().join("tests/apps").join(app).join(variant)).unwrap();
+            for (name, content) in files.files().filter(|(name, _)| name.ends_with(".template.json")) {
+                let template: Value = serde_json::from_slice(content).unwrap();
+                for (id, resource) in template["Resources"].as_object().unwrap() {
+                    assert!(
+                        resource["DeletionPolicy"].as_str().is_none_or(|it| it == "Delete"),
+                        "{app}: {name}: {id}"
+                    );
+                }
+                templates += 1;
+            }
+        }
+        assert!(templates >= 2 * VERIFIED.len());
+    }
+}
