@@ -312,7 +312,13 @@ impl Client {
     /// Fails if Step Functions refuses to stop it.
     pub async fn stop(&self, execution: &str) -> Result<()> {
         let stopped = self.states.stop_execution().execution_arn(execution).send().await;
-        stopped.map(drop).map_err(|error| Error::of_sdk(&error, &format!("stop the execution `{execution}`")))
+        match stopped {
+            // An execution that has ended meanwhile needs no stop.
+            Err(error) if !matches!(self.poll(execution).await, Ok(Some(_))) => {
+                Err(Error::of_sdk(&error, &format!("stop the execution `{execution}`")))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
