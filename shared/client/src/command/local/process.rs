@@ -20,7 +20,7 @@ impl Signals {
         let (flag, mut signals) = (Arc::new(AtomicBool::new(false)), vec![SIGINT]);
         signals.push(SIGTERM);
         #[cfg(unix)]
-        signals.push(signal_hook::consts::SIGHUP);
+        signals.extend([signal_hook::consts::SIGHUP, signal_hook::consts::SIGQUIT]);
         for signal in signals {
             let registered = signal_hook::flag::register(signal, Arc::clone(&flag));
             registered.map_err(|error| {
