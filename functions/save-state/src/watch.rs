@@ -41,6 +41,6 @@ pub(crate) async fn watch(Payload { run, until }: Payload, invocation: &Invocati
         invocation.runs.documents(run).write(rollback).await?;
         invocation.aws.executions.start(&invocation.settings.region, &run.execution, &rollback.input).await?;
     }
-    let error = trouble.after_deploy(rollback.as_ref().map(|(run, _)| run.execution.as_str()));
+    let error = trouble.after_deploy(&task.options, rollback.as_ref().map(|(run, _)| run.execution.as_str()));
     Ok(Watched { until, wait: 0, error: Some(CaughtError::from(&error)) })
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::digest::Digest;
 use crate::error::{Code, Error};
 use crate::input::execution::StartDeploy;
-use crate::input::options::{LockTimeout, Options};
+use crate::input::options::{LockTimeout, OnExportChange, Options};
 use crate::run::{Run, document};
 
 /// The seconds between two looks. The history of an alarm tells what has happened in between.
@@ -34,13 +34,15 @@ impl Trouble {
     }
 
     /// Returns the error of a deploy whose stacks are deployed. `rollback` is the execution that undoes it, if there is one.
-    pub fn after_deploy(&self, rollback: Option<&str>) -> Error {
+    pub fn after_deploy(&self, options: &Options, rollback: Option<&str>) -> Error {
         let Some(execution) = rollback else {
+            let flag =
+                if options.on_export_change == OnExportChange::Follow { " --update-consumers" } else { "" };
             return Error::new(
                 Code::AlarmTriggered,
                 format!("{self}; the stacks stay as they are, and nothing was deleted"),
             )
-            .hint("go back with `cdkdctl rollback`, or deploy again");
+            .hint(format!("go back with `cdkdctl rollback{flag}`, or deploy again"));
         };
         let name = execution.rsplit(':').next().unwrap_or_default();
         Error::new(Code::AlarmTriggered, format!("{self}, so the run `{name}` rolls the deploy back"))
