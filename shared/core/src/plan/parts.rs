@@ -15,18 +15,19 @@ fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
             .any(|text| text.strip_suffix(id).is_some_and(|head| head.is_empty() || head.ends_with(':')))
 }
 
-/// Returns a warning for each step that retains a part of what another step deletes, or may delete.
-pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
+/// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
+pub fn taken_along<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
     let leaving = steps.filter(|step| step.removes()).filter_map(|step| Some((step, step.before.as_ref()?)));
     let (retained, deleted): (Vec<_>, Vec<_>) = leaving.partition(|(step, _)| step.retains());
-    let warning = |(part, state): (&Step, &ResourceState)| {
-        let (whole, _) = deleted.iter().find(|(_, whole)| is_part_of(state, whole))?;
-        Some(format!(
-            "`{}` is retained, but AWS deletes it together with `{}`",
-            part.logical_id, whole.logical_id
-        ))
+    let whole_of = |state| deleted.iter().find(|(_, whole)| is_part_of(state, whole)).map(|(step, _)| *step);
+    retained.into_iter().filter_map(|(part, state)| Some((part, whole_of(state)?))).collect()
+}
+
+pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
+    let warning = |(part, whole): (&Step, &Step)| {
+        format!("`{}` is retained, but AWS deletes it together with `{}`", part.logical_id, whole.logical_id)
     };
-    retained.into_iter().filter_map(warning).collect()
+    taken_along(steps).into_iter().map(warning).collect()
 }
 
 #[cfg(test)]

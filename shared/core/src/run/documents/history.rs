@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::format::Format;
 use crate::input::options::is_default;
 use crate::name::RecordKey;
-use crate::plan::{Operation, Plan};
+use crate::plan::{Operation, Plan, Step, taken_along};
 use crate::revision::history::{Before, EntryKey, Occasion};
 use crate::run::queue::roster::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
@@ -69,12 +69,15 @@ impl Entry {
             _ => Before::Other,
         };
         let steps = plan.steps().filter(|step| !matches!(step.operation, Operation::Check | Operation::Note));
+        let lost = taken_along(plan.steps());
+        let stays =
+            |step: &Step| step.operation == Operation::Retain && lost.iter().all(|(it, _)| it.id != step.id);
         let changes: Vec<Change> = steps
             .map(|step| Change {
                 operation: step.operation,
                 logical_id: step.logical_id.clone(),
                 type_name: step.type_name.clone(),
-                retained: step.identifier.clone().filter(|_| step.operation == Operation::Retain),
+                retained: step.identifier.clone().filter(|_| stays(step)),
             })
             .collect();
         if changes.is_empty()
