@@ -86,8 +86,7 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         Some(summary) => (summary.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
             let left = UnfinishedState::of_error(error);
-            let is_refused =
-                matches!(error.code(), Code::RefusedByRule | Code::DataLossRefused | Code::ApprovalRequired);
+            let is_refused = error.kind() == crate::Kind::Refused;
             let keep = if is_refused && !part.started { Keep::Truth } else { Keep::Attempt(left) };
             (StackSummary::new(&part.key, left.outcome()), keep)
         }
@@ -208,11 +207,11 @@ mod tests {
             (&one[..], plain.clone(), "A:failed:Attempt(Failed)"),
             (&one, failure("rolledBack"), "A:rolledBack:Attempt(RolledBack)"),
             (&three, plain.clone(), "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth"),
-            (&three, of("B"), "A:notStarted:Truth B:failed:Attempt(Failed) C:notStarted:Truth"),
+            (&three, of("B"), "A:notStarted:Truth B:failed:Truth C:notStarted:Truth"),
             (
                 &three,
                 of("B").detail("region", "us-east-1"),
-                "A:notStarted:Truth B:failed:Attempt(Failed) C:notStarted:Truth",
+                "A:notStarted:Truth B:failed:Truth C:notStarted:Truth",
             ),
             (
                 &three,
