@@ -124,7 +124,7 @@ def _refuse_to_delete_served_deployments(handlers: dict[str, Any]) -> None:
 
 
 def _overwrite(api: str, definition: dict[str, Any]) -> None:
-    """Replaces the routes of an API by those of an OpenAPI definition, as ``PutRestApi`` does in the mode ``overwrite``."""
+    """Replaces the routes of an API by those of a definition, as ``PutRestApi`` does in the mode ``overwrite``."""
     service, routes = _service(), _routes({"RestApiId": api})
     for identifier, route in list(routes.items()):
         route["resourceMethods"] = {}
