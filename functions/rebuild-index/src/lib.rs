@@ -50,9 +50,10 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         let gone = gone(&keys, &read);
         let changed =
             match invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await {
-                // While an export moves, two records have it. An event about the earlier owner may have taken the entry from the later one.
-                Ok(ChangedReferences { heirs, .. }) if !heirs.is_empty() => {
-                    changed.and(update_index(&region, &heirs, invocation).await.1)
+                // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the
+                // export, the entry has to come from the other record.
+                Ok(ChangedReferences { other_exporters, .. }) if !other_exporters.is_empty() => {
+                    changed.and(update_index(&region, &other_exporters, invocation).await.1)
                 }
                 references => changed.and(references.map(drop)),
             };

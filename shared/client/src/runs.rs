@@ -309,11 +309,10 @@ impl Client {
     /// Stops an execution. cdkd unlocks its stacks by itself, and the next run goes on from there.
     ///
     /// # Errors
-    /// Fails if Step Functions refuses to stop it.
+    /// Fails if Step Functions refuses to stop it, unless it has ended already.
     pub async fn stop(&self, execution: &str) -> Result<()> {
         let stopped = self.states.stop_execution().execution_arn(execution).send().await;
         match stopped {
-            // An execution that has ended meanwhile needs no stop.
             Err(error) if !matches!(self.poll(execution).await, Ok(Some(_))) => {
                 Err(Error::of_sdk(&error, &format!("stop the execution `{execution}`")))
             }

@@ -44,8 +44,8 @@ pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
 pub struct ChangedReferences {
     /// The number of records that it has.
     pub records: usize,
-    /// The records that export a name which one of the changed records has given up.
-    pub heirs: Vec<RecordKey>,
+    /// The records that still export a name which one of the changed records no longer exports.
+    pub other_exporters: Vec<RecordKey>,
 }
 
 /// The records that no longer exist.
@@ -226,10 +226,11 @@ impl EstateStore {
                 let found = body.and_then(|body| References::parse(body, region));
                 let mut changed = body.is_some() && found.is_none();
                 let mut references = found.unwrap_or_default();
-                let mut given_up = BTreeSet::new();
+                let mut dropped = BTreeSet::new();
                 for (key, etag, extract) in read {
-                    given_up
-                        .extend(extract.iter().flat_map(|now| references.given_up(&key.stack, Some(now))));
+                    dropped.extend(
+                        extract.iter().flat_map(|now| references.dropped_exports(&key.stack, Some(now))),
+                    );
                     changed |= match (etag, extract) {
                         (Some(etag), Ok(extract)) => references.set(key, etag, extract),
                         // Nothing is known about a record that could not be read.
@@ -239,7 +240,7 @@ impl EstateStore {
                 match gone {
                     DeletedRecords::These(keys) => {
                         for key in keys {
-                            given_up.extend(references.given_up(&key.stack, None));
+                            dropped.extend(references.dropped_exports(&key.stack, None));
                             changed |= references.remove(&key.stack);
                         }
                     }
@@ -247,9 +248,12 @@ impl EstateStore {
                         changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
                     }
                 }
-                let heirs =
-                    references.exporters(&given_up).into_iter().map(|it| RecordKey::new(it, region.clone()));
-                known = ChangedReferences { records: references.len(), heirs: heirs.collect() };
+                let other_exporters =
+                    references.exporters(&dropped).into_iter().map(|it| RecordKey::new(it, region.clone()));
+                known = ChangedReferences {
+                    records: references.len(),
+                    other_exporters: other_exporters.collect(),
+                };
                 Ok(changed.then(|| references.to_bytes(region, settings::now())))
             })
             .await?;

@@ -346,7 +346,7 @@ impl<'v> Audit<'v> {
         }
     }
 
-    /// Adds the places in a text.
+    /// Adds a finding for each name of the old storage that a text should no longer have.
     fn check_text(&mut self, text: &str) {
         self.table.occurrences((&Neighbour::NOTHING, text, &Neighbour::NOTHING), |_, action| {
             let Action::Redirect(known) = action else { return };

@@ -48,7 +48,7 @@ pub use echoes::{drop_refused_echoes, has_refused_echoes};
 use indexmap::IndexMap;
 pub use nested::{dependents_to_undo, new_stack_id};
 pub use order::{dependencies_first, typical_seconds, weights};
-pub use parts::taken_along;
+pub use parts::deleted_with_parent;
 pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
 pub use planned_values::{PlannedResources, has_to_be_read};
 pub use recorded::{Recorded, unread_attributes};

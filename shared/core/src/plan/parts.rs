@@ -7,7 +7,7 @@ use crate::json::strings;
 use crate::resource_types::is_deleted_with;
 use crate::state::ResourceState;
 
-/// Whether a resource names another one as its whole, by the physical id or by an ARN that ends with it.
+/// Whether `part` belongs to `whole`. It then names that by its physical id, or by an ARN that ends with the id.
 fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
     let id = whole.physical_id();
     is_deleted_with(part.resource_type(), whole.resource_type())
@@ -16,7 +16,7 @@ fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
 }
 
 /// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
-pub fn taken_along<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
+pub fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
     let leaving = steps.filter(|step| step.removes()).filter_map(|step| Some((step, step.before.as_ref()?)));
     let (retained, deleted): (Vec<_>, Vec<_>) = leaving.partition(|(step, _)| step.retains());
     let whole_of = |state| deleted.iter().find(|(_, whole)| is_part_of(state, whole)).map(|(step, _)| *step);
@@ -27,7 +27,7 @@ pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String>
     let warning = |(part, whole): (&Step, &Step)| {
         format!("`{}` is retained, but AWS deletes it together with `{}`", part.logical_id, whole.logical_id)
     };
-    taken_along(steps).into_iter().map(warning).collect()
+    deleted_with_parent(steps).into_iter().map(warning).collect()
 }
 
 #[cfg(test)]

@@ -174,7 +174,7 @@ impl References {
     }
 
     /// Returns the names that a stack has exported, and no longer does. `now` is the extract of its record, unless that is gone.
-    pub fn given_up(&self, stack: &StackName, now: Option<&RecordReferences>) -> Vec<String> {
+    pub fn dropped_exports(&self, stack: &StackName, now: Option<&RecordReferences>) -> Vec<String> {
         let earlier = self.entries.get(stack).into_iter().flat_map(|(_, extract)| extract.exports.keys());
         earlier.filter(|name| now.is_none_or(|now| !now.exports.contains_key(*name))).cloned().collect()
     }

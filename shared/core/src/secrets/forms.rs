@@ -103,6 +103,7 @@ impl Form {
     }
 
     fn find(&self, within: &Haystack<'_>, found: &mut Vec<Range<usize>>) {
+        // This spares a short text its copy in lower case.
         if within.text.len() < self.text.len() {
             return;
         }

@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::format::Format;
 use crate::input::options::is_default;
 use crate::name::RecordKey;
-use crate::plan::{Operation, Plan, Step, taken_along};
+use crate::plan::{Operation, Plan, Step, deleted_with_parent};
 use crate::revision::history::{Before, EntryKey, Occasion};
 use crate::run::queue::roster::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
@@ -69,7 +69,7 @@ impl Entry {
             _ => Before::Other,
         };
         let steps = plan.steps().filter(|step| !matches!(step.operation, Operation::Check | Operation::Note));
-        let lost = taken_along(plan.steps());
+        let lost = deleted_with_parent(plan.steps());
         let stays =
             |step: &Step| step.operation == Operation::Retain && lost.iter().all(|(it, _)| it.id != step.id);
         let changes: Vec<Change> = steps

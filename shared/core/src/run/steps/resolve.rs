@@ -451,7 +451,7 @@ impl UnplannedStack {
                 }
                 let mut changes = StackChanges::new(&before, listing, &references, &doomed, reads);
                 if let Some(deployed) = self.deployed.templates.get(path) {
-                    changes.claim_returning(deployed, &stack.template);
+                    changes.claim_restored_exports(deployed, &stack.template);
                 }
                 changes.set_certain(certain, &plan);
                 parts.insert(path.to_owned(), changes);
@@ -582,9 +582,9 @@ impl StackChanges {
         Self { listing, difference, reads, certain: BTreeSet::new() }
     }
 
-    /// Claims the exports that the deployed template does not have. One may still be on record for its consumers, although another
-    /// stack has taken the name since (rule E4).
-    fn claim_returning(&mut self, deployed: &Template, next: &Template) {
+    /// Claims the exports that the next template has and the deployed one lacks. The record may have kept such an export for its
+    /// consumers while another stack took over the name, so being on record does not show that the stack owns it (rule E4).
+    fn claim_restored_exports(&mut self, deployed: &Template, next: &Template) {
         for (name, entry) in self.listing.entries.iter().filter(|(_, entry)| entry.export) {
             let [before, now] =
                 [deployed, next].map(|it| it.outputs.get(&entry.output).map(|it| &it.export_name));
