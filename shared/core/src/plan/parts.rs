@@ -25,7 +25,11 @@ pub fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'
 
 pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
     let warning = |(part, whole): (&Step, &Step)| {
-        format!("`{}` is retained, but AWS deletes it together with `{}`", part.logical_id, whole.logical_id)
+        let condition = if whole.may_replace { ", if that is replaced" } else { "" };
+        format!(
+            "`{}` is retained, but AWS deletes it together with `{}`{condition}",
+            part.logical_id, whole.logical_id
+        )
     };
     deleted_with_parent(steps).into_iter().map(warning).collect()
 }
@@ -34,8 +38,27 @@ pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String>
 mod tests {
     use serde_json::json;
 
-    use crate::plan::{Retained, destroy};
+    use crate::plan::{Operation, Retained, destroy};
     use crate::references::testing::{key, record};
+
+    #[test]
+    fn the_loss_is_uncertain_if_the_replacement_is() {
+        let states = json!({
+            "It": { "resourceType": "AWS::Lambda::Function", "physicalId": "it" },
+            "Version": {
+                "resourceType": "AWS::Lambda::Version", "physicalId": "it:1", "deletionPolicy": "Retain",
+                "properties": { "FunctionName": "it" },
+            },
+        });
+        let record = record("P", json!({ "resources": states }));
+        let mut steps = destroy(&key("P"), &record, &Retained::default()).unwrap().deletes;
+        let function = steps.iter_mut().find(|step| step.id == "It").unwrap();
+        (function.operation, function.may_replace) = (Operation::Update, true);
+        assert_eq!(
+            super::warnings(steps.iter()),
+            ["`Version` is retained, but AWS deletes it together with `It`, if that is replaced"]
+        );
+    }
 
     #[test]
     fn a_retained_version_does_not_outlive_its_function() {
