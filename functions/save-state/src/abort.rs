@@ -241,7 +241,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     // The run may have written a revision that it has not published, or published one in the place of another.
     revisions.delete(&revisions.obsolete(revisions.list_all().await?, &records).await?).await?;
     if matches!(left, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
-        keep_attempt(session, &records).await?;
+        futures::try_join!(revisions.mark_failure(), keep_attempt(session, &records))?;
     }
     Ok(())
 }

@@ -188,7 +188,8 @@ async fn deployed(
         save(session, &mut records, migrated.is_some(), &mut warnings).await
     };
     let (changed, own, nested) = futures::join!(saved, listing, nested);
-    let (changed, obsolete) = (changed?, revisions.obsolete([own?, nested?].concat(), &records).await?);
+    let (changed, obsolete) =
+        (changed?, revisions.obsolete_after_success([own?, nested?].concat(), &records).await?);
     let summary =
         Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());

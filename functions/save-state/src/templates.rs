@@ -1,5 +1,5 @@
 //! This module keeps the templates of a deploy that failed beside the records. They tell the search for secrets which ones that
-//! deploy may have sent, and `cdkdctl status` that it has failed. No run deploys them.
+//! deploy may have sent. No run deploys them.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;

@@ -7,7 +7,7 @@ use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
-use cdkd_core::revision::{Revision, RevisionSource};
+use cdkd_core::revision::{Revision, RevisionSource, history};
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{NESTED, id, key_of, path_of};
 use futures::{StreamExt as _, stream};
@@ -30,7 +30,7 @@ pub struct DeployedStack {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StackState {
     Deployed,
-    /// A deploy has failed since the record was written.
+    /// A deploy has failed, and none has changed the stack since.
     DeployFailed,
     /// A run or another tool works on the stack.
     Locked,
@@ -46,13 +46,15 @@ impl StackState {
     }
 }
 
-/// The stacks that are about to go.
+/// The stacks and resources that are about to go.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endings {
     /// Those whose destroy has begun to delete, and has not ended.
     pub partly_destroyed: BTreeSet<RecordKey>,
     /// When stacks expire, in seconds since 1970.
     pub expiring: BTreeMap<RecordKey, i64>,
+    /// The ids of the resources that a deploy has yet to delete.
+    pub pending_deletes: BTreeMap<RecordKey, BTreeSet<String>>,
 }
 
 /// The place of the state records.
@@ -206,6 +208,11 @@ impl Client {
             found
                 .expiring
                 .extend(record.deploy().and_then(|it| it.expires_at).map(|at| (key.clone(), at / 1000)));
+            let left_over = record.deploy().unwrap_or_default().left_over;
+            if !left_over.is_empty() {
+                let ids = left_over.iter().map(|id| id.trim_end_matches('#').to_owned());
+                found.pending_deletes.insert(key.clone(), ids.collect());
+            }
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
@@ -307,13 +314,18 @@ fn of_listing(
 ) -> Vec<DeployedStack> {
     let keys = records.keys().filter_map(|place| stack_of(prefix, place));
     let keys: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
+    let histories = history::of_listing(templates.keys().map(String::as_str), prefix);
     let stacks = keys.into_iter().map(|key| {
         let (record, lock) = (records.get(&key.state(prefix)), records.get(&key.lock(prefix)));
         let changed = record.or(lock).copied().unwrap_or_default();
-        let attempted = templates.get(&key.attempted_template(prefix));
+        // Releases without a history write no marker, so only the time of the template tells of their failures.
+        let attempted =
+            templates.get(&key.attempted_template(prefix)).filter(|_| !histories.contains_key(&key));
+        let has_failed = templates.contains_key(&history::failure_marker(&key, prefix))
+            || attempted.is_some_and(|attempted| *attempted >= changed);
         let state = if lock.is_some() {
             StackState::Locked
-        } else if attempted.is_some_and(|attempted| *attempted >= changed) {
+        } else if has_failed {
             StackState::DeployFailed
         } else {
             StackState::Deployed
@@ -339,19 +351,27 @@ mod tests {
             ("a/b/Web~Child/eu-west-1/state.json", 5),
             ("a/b/_index/eu-west-1/exports.json", 5),
             ("a/b/New/eu-west-1/lock.json", 5),
+            ("a/b/Mended/eu-west-1/state.json", 5),
+            ("a/b/Scrubbed/eu-west-1/state.json", 9),
         ]);
         let templates = times(&[
             ("cdkd-templates/a/b/Net/eu-west-1/attempted.json", 4),
             ("cdkd-templates/a/b/Web/eu-west-1/attempted.json", 6),
+            ("cdkd-templates/a/b/Mended/eu-west-1/attempted.json", 5),
+            ("cdkd-templates/a/b/Mended/eu-west-1/history/0000000005000~deploy~new~run.json", 5),
+            ("cdkd-templates/a/b/Scrubbed/eu-west-1/attempted.json", 6),
+            ("cdkd-templates/a/b/Scrubbed/eu-west-1/history/failed.json", 6),
         ]);
         let told = of_listing("a/b", &records, &templates);
         let told: Vec<String> = told.iter().map(|it| format!("{} {}", it.key, it.state.name())).collect();
         assert_eq!(
             told,
             [
+                "Mended (eu-west-1) deployed",
                 "Net (eu-west-1) deployed",
                 "Net (us-east-1) in work",
                 "New (eu-west-1) in work",
+                "Scrubbed (eu-west-1) last deploy failed",
                 "Web (eu-west-1) last deploy failed",
             ]
         );

@@ -30,6 +30,7 @@ fn a_stack_changes_only_by_a_saved_plan_and_loses_only_named_data() {
     by_plan(json!({ "assembly": upload(app("one", "Q")) })).output();
     assert_eq!(world.deploy(app("one", "Q")).word(), "unchanged");
     by_plan(json!({ "assembly": upload(app("two", "R")) })).refused("DataLossRefused");
+    assert!(!run(api, &["status"]).shows("Prod").contains("failed"));
     by_plan(json!({ "assembly": upload(app("two", "Q")) })).output();
 
     let of_cloudformation = cdkd_e2e::App::from(producer("ProdOld", &[]));

@@ -170,6 +170,23 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &place, format::write(entry), Condition::Always).await.map(drop)
     }
 
+    /// Notes that the last deploy has failed.
+    pub async fn mark_failure(self) -> Result<()> {
+        let marker = history::failure_marker(self.key, self.prefix);
+        self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await.map(drop)
+    }
+
+    /// Returns what [`Self::obsolete`] does, and the marker of a failed deploy.
+    pub async fn obsolete_after_success(
+        self,
+        mut listed: Vec<StoredObject>,
+        records: &StackRecords,
+    ) -> Result<Vec<StoredObject>> {
+        let marker = history::failure_marker(self.key, self.prefix);
+        let markers: Vec<StoredObject> = listed.extract_if(.., |it| it.key == marker).collect();
+        Ok([self.obsolete(listed, records).await?, markers].concat())
+    }
+
     /// Reads an entry that a listing has shown.
     pub async fn read_entry(self, key: &EntryKey) -> Result<Entry> {
         let place = key.place(self.key, self.prefix);

@@ -24,9 +24,12 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     }
     let stacks = client.stacks().await?;
     let (graph, endings) = futures::join!(graph_of(&client, terminal), client.endings());
-    let Endings { partly_destroyed, expiring } = endings
+    let Endings { partly_destroyed, expiring, pending_deletes } = endings
         .inspect_err(|error| {
-            terminal.note(&format!("incomplete destroys and expiries are not shown: {}", error.message));
+            terminal.note(&format!(
+                "incomplete destroys, pending deletes and expiries are not shown: {}",
+                error.message
+            ));
         })
         .unwrap_or_default();
     let state_of = |stack: &DeployedStack| match stack.state {
@@ -35,11 +38,19 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         StackState::DeployFailed => (Color::Red, stack.state.name()),
         StackState::Deployed => (Color::Green, stack.state.name()),
     };
+    // A run that works on a stack is about to delete them, and the next destroy deletes everything.
+    let pending_of = |stack: &DeployedStack| {
+        let is_idle = stack.state != StackState::Locked && !partly_destroyed.contains(&stack.key);
+        pending_deletes.get(&stack.key).filter(|_| is_idle)
+    };
     if output.json {
         let rows = stacks.iter().map(|stack| {
             let mut row = json!({ "stack": stack.key.stack, "region": stack.key.region, "state": state_of(stack).1, "changed": stack.changed });
             if let Some(end) = expiring.get(&stack.key) {
                 row["expires"] = json!(end);
+            }
+            if let Some(ids) = pending_of(stack) {
+                row["pendingDeletes"] = json!(ids);
             }
             let retired = graph.retired(&stack.key);
             if !retired.is_empty() {
@@ -70,6 +81,11 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     });
     terminal.print(&table(&rows.collect::<Vec<_>>()));
     for stack in &stacks {
+        if let Some(ids) = pending_of(stack) {
+            let ids = cdkd_core::references::abridged(&ids.iter().cloned().collect::<Vec<_>>(), 10, ", ");
+            terminal
+                .print(&format!("a later deploy of {} has yet to delete old resources: {ids}", stack.key));
+        }
         for export in graph.retired(&stack.key) {
             let importers: Vec<&str> = export.importers.iter().map(|it| it.stack.as_str()).collect();
             let waits = if importers.is_empty() {

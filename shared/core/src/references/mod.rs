@@ -42,7 +42,7 @@ fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 
 /// Joins the first `most` of `parts` and says how many more there are. An error has to fit into the history
 /// of an execution.
-pub(crate) fn abridged(parts: &[String], most: usize, separator: &str) -> String {
+pub fn abridged(parts: &[String], most: usize, separator: &str) -> String {
     let mut shown: Vec<String> = parts.iter().take(most).cloned().collect();
     if parts.len() > most {
         shown.push(format!("and {} more", parts.len() - most));

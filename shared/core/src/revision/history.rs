@@ -17,6 +17,8 @@ pub const KEPT_REVISIONS: usize = 20;
 const ENTRIES_PER_REVISION: usize = 5;
 /// The object that says that the oldest entries are deleted.
 const TRIMMED: &str = "trimmed.json";
+/// The object that says that the last deploy has failed.
+const FAILED: &str = "failed.json";
 
 /// Why a run has changed a stack.
 #[derive(
@@ -95,6 +97,11 @@ pub fn trimmed_marker(stack: &RecordKey, prefix: &str) -> String {
     format!("{}{TRIMMED}", folder(stack, prefix))
 }
 
+/// Returns the key of the object that a failed deploy writes, and that the next successful one deletes.
+pub fn failure_marker(stack: &RecordKey, prefix: &str) -> String {
+    format!("{}{FAILED}", folder(stack, prefix))
+}
+
 /// Returns the stack to whose history an object belongs, and the name of the object.
 pub fn owner<'p>(place: &'p str, prefix: &str) -> Option<(RecordKey, &'p str)> {
     let rest = place.strip_prefix("cdkd-templates/")?.strip_prefix(prefix)?.strip_prefix('/')?;
@@ -117,7 +124,7 @@ pub type Histories = std::collections::BTreeMap<RecordKey, History>;
 pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
     let mut all = Histories::new();
     for place in places.into_iter().collect::<BTreeSet<_>>() {
-        let Some((stack, name)) = owner(place, prefix) else { continue };
+        let Some((stack, name)) = owner(place, prefix).filter(|(_, name)| *name != FAILED) else { continue };
         let history = all.entry(stack).or_default();
         history.is_trimmed |= name == TRIMMED;
         history.entries.extend(EntryKey::parse(name));

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::begin::{Begun, retained};
 use super::finish::{Outcome, StackSummary};
-use crate::error::{Code, Error};
+use crate::error::{Code, Error, Kind};
 use crate::name::RecordKey;
 use crate::provider::Open;
 use crate::references::export_state;
@@ -86,7 +86,7 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         Some(summary) => (summary.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
             let left = UnfinishedState::of_error(error);
-            let is_refused = error.kind() == crate::Kind::Refused;
+            let is_refused = matches!(error.kind(), Kind::Input | Kind::Refused);
             let keep = if is_refused && !part.started { Keep::Truth } else { Keep::Attempt(left) };
             (StackSummary::new(&part.key, left.outcome()), keep)
         }
@@ -205,6 +205,8 @@ mod tests {
         let of = |stack: &str| Error::new(Code::StackLocked, "m").detail("stack", stack);
         let table = [
             (&one[..], plain.clone(), "A:failed:Attempt(Failed)"),
+            (&one, Error::new(Code::DataLossRefused, "m"), "A:failed:Truth"),
+            (&one, Error::new(Code::RefusedByRule, "m"), "A:failed:Truth"),
             (&one, failure("rolledBack"), "A:rolledBack:Attempt(RolledBack)"),
             (&three, plain.clone(), "A:notStarted:Truth B:notStarted:Truth C:notStarted:Truth"),
             (&three, of("B"), "A:notStarted:Truth B:failed:Truth C:notStarted:Truth"),
