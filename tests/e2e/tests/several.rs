@@ -391,7 +391,10 @@ fn p16_a_delete_that_aws_refuses_waits_for_the_next_run() {
     assert_eq!(world.held("StuckC"), "nothing");
     assert!(world.queue_lives(&url));
     world.check_put_down("StuckP");
+    let status = || crate::command::run(world.aws.api(), &["status"]);
+    status().shows("StuckP (us-east-1) has yet to delete old resources: Q");
     let run = world.deploy(new());
+    assert!(!status().shows("StuckP").contains("old resources"));
     assert!(!world.queue_lives(&url), "{:?}", run.outcomes());
     settled(&world, &["StuckP", "StuckC"]);
     world.destroy_all(&["StuckC", "StuckP"]);
@@ -481,19 +484,47 @@ fn e29_an_export_moves_from_one_stack_to_another() {
 #[test]
 fn e4_an_export_that_is_held_after_a_move_cannot_be_taken_back_alone() {
     let world = world_of_cloud_control();
-    let app = |first: &[&str], second: &[&str]| {
-        App::from([producer("BackA", first), producer("BackB", second), consumer("BackC", &["back"])])
+    // The output stays as it is, and only its condition changes.
+    let first = |exports: bool| {
+        let output = json!({ "Condition": "On", "Value": { "Fn::GetAtt": ["Q", "Arn"] }, "Export": { "Name": "back" } });
+        let template = json!({
+            "Conditions": { "On": { "Fn::Equals": [exports.to_string(), "true"] } },
+            "Resources": { "Q": { "Type": QUEUE } }, "Outputs": { "Out": output },
+        });
+        Stack::new("BackA", &template)
     };
-    world.deploy(app(&["back"], &[]));
+    let app = |exports: bool, second: &[&str]| {
+        App::from([first(exports), producer("BackB", second), consumer("BackC", &["back"])])
+    };
+    world.deploy(app(true, &[]));
     world.fail(PARAMETER, "UPDATE", "BackC");
-    world.try_deploy(app(&[], &["back"])).refused("ProvisioningFailed");
+    world.try_deploy(app(false, &["back"])).refused("ProvisioningFailed");
     assert_eq!(world.held("BackC"), world.exported("BackA", "back"));
 
-    let cause = world.try_deploy(producer("BackA", &["back"])).refused("ExportNameTakenError");
+    let cause = world.try_deploy(first(true)).refused("ExportNameTakenError");
     says(&cause, &["`back`", "BackB"]);
-    world.deploy(app(&["back"], &[]));
+    world.deploy(app(true, &[]));
     assert_eq!(world.held("BackC"), world.exported("BackA", "back"));
     settled(&world, &["BackA", "BackB", "BackC"]);
+}
+
+#[test]
+fn a_failed_deploy_is_shown_until_one_succeeds() {
+    let world = world_of_cloud_control();
+    let app = |value: &str| Stack::with("Shown", &json!({ "P": setting(&json!(value)) }));
+    let has_failed = || crate::command::run(world.aws.api(), &["status"]).shows("Shown").contains("failed");
+    world.deploy(app("one"));
+    world.fail(PARAMETER, "UPDATE", "Shown");
+    world.try_deploy(app("two")).refused("ProvisioningFailed");
+    assert!(has_failed());
+
+    // A write of the record that is no deploy, such as that of a search for secrets, changes nothing.
+    let (api, bucket, place) = (world.aws.api(), world.aws.state_bucket(), "cdkd/Shown/us-east-1/state.json");
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    api.put_object(bucket, place, &api.get_object(bucket, place).unwrap().unwrap()).unwrap();
+    assert!(has_failed());
+    world.deploy(app("two"));
+    assert!(!has_failed());
 }
 
 #[test]

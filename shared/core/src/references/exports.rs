@@ -274,8 +274,11 @@ pub fn difference(
 ) -> Difference {
     let (exported, origins) = (before.importable(), before.origins());
     // This lacks what a dead run was withdrawing. The name is claimed anew if the template still has it.
-    let owned: BTreeSet<String> =
+    let mut owned: BTreeSet<String> =
         if before.says_exports() { before.export_names().into_iter().collect() } else { BTreeSet::new() };
+    for held in before.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
+        owned.remove(&held);
+    }
     let names: IndexSet<&str> = now.export_names().collect();
     let mut difference = Difference::default();
     for name in &names {
@@ -451,6 +454,18 @@ mod tests {
         let found =
             difference(&producer("P", &["X"]), &now, &References::default(), &RemovedResources::default());
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::NotExported }]);
+    }
+
+    #[test]
+    fn e4_an_export_that_was_only_held_is_claimed_again() {
+        let now = listing(&outputs(&json!({"O": {"Value": "v", "Export": {"Name": "X"}}})));
+        let mut before = producer("P", &["X"]);
+        let claims = |before: &Record| {
+            difference(before, &now, &References::default(), &RemovedResources::default()).claims
+        };
+        assert_eq!(claims(&before), [""; 0]);
+        before.set_deploy(&crate::state::Deploy { held_exports: vec!["X".into()], ..Default::default() });
+        assert_eq!(claims(&before), ["X"]);
     }
 
     #[test]

@@ -137,6 +137,8 @@ pub struct Deploy {
     /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
     /// stands for the pending deletes of `Id`.
     pub left_over: Vec<String>,
+    /// The exports that the revision does not have, and that stay for their consumers. Another stack may own their names by now.
+    pub held_exports: Vec<String>,
     /// Whether another tool has deployed the stack, and cdkd has published no revision since.
     #[serde(rename = "takenOver")]
     pub is_taken_over: bool,

@@ -51,7 +51,7 @@ fn complete() -> Value {
         "deploy": {
             "stackId": "id", "deployed": true, "parameters": {"P": "p"}, "tags": {"T": "t"}, "terminationProtection": true,
             "role": "arn:aws:iam::123456789012:role/r", "builtOn": {"E": "00"}, "acceptedChanges": true,
-            "formerNames": {"Q": {}}, "dissolving": true,
+            "formerNames": {"Q": {}}, "heldExports": ["O"], "dissolving": true,
         },
     })
 }

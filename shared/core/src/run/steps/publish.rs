@@ -231,9 +231,16 @@ pub(crate) fn record_deploy(
     let earlier = records.revision();
     records.record.set_being_destroyed(false);
     for (path, record) in records.own_mut() {
-        let Some(stack) = evaluation.stacks.get(path) else { continue };
-        let before = record.deploy().unwrap_or_default();
+        let (before, mut held_exports) = (record.deploy().unwrap_or_default(), record.export_names());
+        let Some(stack) = evaluation.stacks.get(path) else {
+            if held_exports != before.held_exports && record.deploy().is_some() {
+                record.set_deploy(&Deploy { held_exports, ..before });
+            }
+            continue;
+        };
+        held_exports.retain(|name| !stack.published.export_names.contains(name));
         record.set_deploy(&Deploy {
+            held_exports,
             deployed: deployed || before.deployed,
             // Until the deploy has succeeded, the stack may still be built on the values of the last one.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
@@ -321,6 +328,7 @@ mod tests {
             publish(&mut records, &plan(held, replaced), &evaluation(now, &[], false));
             let told = (json!(records.record.importable()), json!(records.record.superseded()));
             assert_eq!(told, (importable, superseded), "{before:?} {now:?} {held:?} {replaced:?}");
+            assert_eq!(records.record.deploy().unwrap().held_exports, held);
         }
     }
 

@@ -450,9 +450,6 @@ impl UnplannedStack {
                     step.exports.extend(exports);
                 }
                 let mut changes = StackChanges::new(&before, listing, &references, &doomed, reads);
-                if let Some(deployed) = self.deployed.templates.get(path) {
-                    changes.claim_restored_exports(deployed, &stack.template);
-                }
                 changes.set_certain(certain, &plan);
                 parts.insert(path.to_owned(), changes);
             }
@@ -580,18 +577,6 @@ impl StackChanges {
     ) -> Self {
         let difference = exports::difference(before, &listing, references, doomed);
         Self { listing, difference, reads, certain: BTreeSet::new() }
-    }
-
-    /// Claims the exports that the next template has and the deployed one lacks. The record may have kept such an export for its
-    /// consumers while another stack took over the name, so being on record does not show that the stack owns it (rule E4).
-    fn claim_restored_exports(&mut self, deployed: &Template, next: &Template) {
-        for (name, entry) in self.listing.entries.iter().filter(|(_, entry)| entry.export) {
-            let [before, now] =
-                [deployed, next].map(|it| it.outputs.get(&entry.output).map(|it| &it.export_name));
-            if before != now && !self.difference.claims.contains(name) {
-                self.difference.claims.push(name.clone());
-            }
-        }
     }
 
     /// `undoubted` are the outputs and exports that are known with every doubt.
