@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lambda_events::sqs::SqsBatchResponse;
 use cdkd_aws::Invocation;
-use cdkd_aws::store::estate::{ChangedReferences, DeletedRecords, Read};
+use cdkd_aws::store::estate::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::index::Index;
@@ -45,18 +45,19 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         by_region.entry(key.region.clone()).or_default().push(key.clone());
     }
     for (region, keys) in by_region {
-        let (read, changed) = update_index(&region, &keys, invocation).await;
+        let (read, index) = update_index(&region, &keys, invocation).await;
         // The other document is updated even if the index cannot be written.
         let gone = gone(&keys, &read);
-        let changed =
-            match invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await {
-                // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the
-                // export, the entry has to come from the other record.
-                Ok(ChangedReferences { other_exporters, .. }) if !other_exporters.is_empty() => {
-                    changed.and(update_index(&region, &other_exporters, invocation).await.1)
-                }
-                references => changed.and(references.map(drop)),
-            };
+        let references =
+            invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await;
+        // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the
+        // export, the entry has to come from the other record.
+        let changed = match index.and_then(|index| Ok(references?.unindexed(&index))) {
+            Ok(lacking) if !lacking.is_empty() => {
+                update_index(&region, &lacking, invocation).await.1.map(drop)
+            }
+            other => other.map(drop),
+        };
         let unread: BTreeMap<RecordKey, Error> =
             read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
         let again: Vec<&RecordKey> =
@@ -73,13 +74,13 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
     }
 }
 
-/// Reads records, and updates their entries in the index. Returns them even if the index cannot be read or written.
+/// Reads records, and updates their entries in the index. Returns both, and the records even if the index cannot be read or written.
 async fn update_index(
     region: &Region,
     keys: &[RecordKey],
     invocation: &Invocation,
-) -> (Vec<Read>, Result<()>) {
-    let mut read = None;
+) -> (Vec<Read>, Result<Index>) {
+    let (mut read, mut updated) = (None, Index::new(region));
     let changed = invocation
         .index
         .change(region, async |index| {
@@ -93,7 +94,7 @@ async fn update_index(
             for key in gone(keys, &now) {
                 index.remove_for_stack(&key);
             }
-            read = Some(now);
+            (read, updated) = (Some(now), index.clone());
             Ok(())
         })
         .await;
@@ -101,7 +102,7 @@ async fn update_index(
         Some(read) => read,
         None => invocation.estate.read_extracts(keys.to_vec()).await,
     };
-    (read, changed.map(drop))
+    (read, changed.map(|_| updated))
 }
 
 /// Returns those of the records that do not exist.
@@ -137,7 +138,7 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
             })
             .await?;
         let references =
-            invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?.records;
+            invocation.estate.change_references(&region, &read, DeletedRecords::AllOthers).await?.len();
         rebuilt.push(json!({
             "region": region.as_str(), "exports": exports, "changed": changed, "references": references,
         }));

@@ -65,6 +65,27 @@ fn an_export_that_its_earlier_owner_gives_up_stays_in_the_index() {
     until(&aws, "the record is gone", |index| index["exports"]["vpc"]["value"] == "Later");
 }
 
+#[test]
+fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
+    let aws = LocalAws::start(&Options::default().fault_proxy()).unwrap();
+    let (api, bucket) = (aws.api(), aws.state_bucket());
+    api.json(Json::Events, "RemoveTargets", &json!({"Rule": "cdkd-index", "Ids": ["queue"]})).unwrap();
+    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();
+    for stack in ["Later", "Earlier"] {
+        api.put_object(bucket, &place(stack), &record(stack, "vpc", stack)).unwrap();
+        send(stack);
+    }
+    api.put_object(bucket, &place("Earlier"), &record("Earlier", "other", "x")).unwrap();
+    aws.fault_proxy().rule(Rule::on("s3", "PutObject").resource("*/exports.json").nth(2).answer(
+        403,
+        "AccessDenied",
+        "Denied",
+    ));
+    assert_eq!(send("Earlier"), json!({"batchItemFailures": [{"itemIdentifier": "0"}]}));
+    assert_eq!(send("Earlier"), json!({"batchItemFailures": []}));
+    assert_eq!(index(&aws).unwrap()["exports"]["vpc"]["value"], "Later");
+}
+
 /// Another tool writes a record, changes it and deletes it, and the index follows. What the function itself
 /// writes does not invoke it again (rule F4).
 #[test]

@@ -39,15 +39,6 @@ pub struct Estate {
 /// where version 1 stored it, or if it could not be read.
 pub type Read = (RecordKey, Option<String>, Result<RecordReferences>);
 
-/// What `references.json` says after a change.
-#[derive(Default)]
-pub struct ChangedReferences {
-    /// The number of records that it has.
-    pub records: usize,
-    /// The records that still export a name which one of the changed records no longer exports.
-    pub other_exporters: Vec<RecordKey>,
-}
-
 /// The records that no longer exist.
 #[derive(Clone, Copy, Debug)]
 pub enum DeletedRecords<'g> {
@@ -209,7 +200,7 @@ impl EstateStore {
         })
     }
 
-    /// Updates `references.json` with records that were read, and removes those that are gone.
+    /// Updates `references.json` with records that were read, and removes those that are gone. Returns what it then says.
     ///
     /// Each entry has the `ETag` of the record from which it was made. So an entry that is older than the
     /// record misleads nobody.
@@ -218,19 +209,15 @@ impl EstateStore {
         region: &Region,
         read: &[Read],
         gone: DeletedRecords<'_>,
-    ) -> Result<ChangedReferences> {
+    ) -> Result<References> {
         let place = extract::place(&self.settings.prefix, region);
-        let mut known = ChangedReferences::default();
+        let mut known = References::default();
         self.state
             .change_derived(&place, async |body| {
                 let found = body.and_then(|body| References::parse(body, region));
                 let mut changed = body.is_some() && found.is_none();
                 let mut references = found.unwrap_or_default();
-                let mut dropped = BTreeSet::new();
                 for (key, etag, extract) in read {
-                    dropped.extend(
-                        extract.iter().flat_map(|now| references.dropped_exports(&key.stack, Some(now))),
-                    );
                     changed |= match (etag, extract) {
                         (Some(etag), Ok(extract)) => references.set(key, etag, extract),
                         // Nothing is known about a record that could not be read.
@@ -240,7 +227,6 @@ impl EstateStore {
                 match gone {
                     DeletedRecords::These(keys) => {
                         for key in keys {
-                            dropped.extend(references.dropped_exports(&key.stack, None));
                             changed |= references.remove(&key.stack);
                         }
                     }
@@ -248,13 +234,9 @@ impl EstateStore {
                         changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
                     }
                 }
-                let other_exporters =
-                    references.exporters(&dropped).into_iter().map(|it| RecordKey::new(it, region.clone()));
-                known = ChangedReferences {
-                    records: references.len(),
-                    other_exporters: other_exporters.collect(),
-                };
-                Ok(changed.then(|| references.to_bytes(region, settings::now())))
+                let body = changed.then(|| references.to_bytes(region, settings::now()));
+                known = references;
+                Ok(body)
             })
             .await?;
         Ok(known)

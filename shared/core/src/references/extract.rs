@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::imports::Reads;
+use super::index::Index;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, Record, RetiredExports};
@@ -173,17 +174,12 @@ impl References {
         new
     }
 
-    /// Returns the names that a stack has exported, and no longer does. `now` is the extract of its record, unless that is gone.
-    pub fn dropped_exports(&self, stack: &StackName, now: Option<&RecordReferences>) -> Vec<String> {
-        let earlier = self.entries.get(stack).into_iter().flat_map(|(_, extract)| extract.exports.keys());
-        earlier.filter(|name| now.is_none_or(|now| !now.exports.contains_key(*name))).cloned().collect()
-    }
-
-    /// Returns the stacks that export any of these names.
-    pub fn exporters(&self, names: &BTreeSet<String>) -> Vec<StackName> {
-        let exports_any =
-            |extract: &RecordReferences| extract.exports.keys().any(|name| names.contains(name));
-        self.entries.iter().filter(|(_, (_, it))| exports_any(it)).map(|(stack, _)| stack.clone()).collect()
+    /// Returns the stacks that export a name which the index lacks.
+    pub fn unindexed(&self, index: &Index) -> Vec<RecordKey> {
+        let is_lacking =
+            |extract: &RecordReferences| extract.exports.keys().any(|name| index.lookup(name).is_none());
+        let lacking = self.entries.iter().filter(|(_, (_, extract))| is_lacking(extract));
+        lacking.map(|(stack, _)| RecordKey::new(stack.clone(), index.region().clone())).collect()
     }
 
     /// Removes a stack that no longer exists. Returns whether it had an entry.
