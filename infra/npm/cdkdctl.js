@@ -27,12 +27,13 @@ function hasTerminal() {
 const advice = "Install cdkdctl with its optional dependencies, on a platform that it supports.";
 const program = path.join(folderOf(`cdkdctl-${process.platform}-${process.arch}`, advice), process.platform === "win32" ? "cdkdctl.exe" : "cdkdctl");
 const env = { CDKD_PACKAGE: path.join(folderOf("cdkdctl-functions", "Install cdkdctl again."), "package"), ...process.env };
-const child = spawn(program, process.argv.slice(2), { stdio: "inherit", env });
 
 // A terminal sends Ctrl-C to the program too, and a second one would mean something else to it.
 process.on("SIGINT", () => hasTerminal() || child.kill("SIGINT"));
 for (const signal of ["SIGHUP", "SIGQUIT", "SIGTERM"]) process.on(signal, () => child.kill(signal));
 
+// The handlers come first, so that no signal ends the launcher while the program goes on.
+const child = spawn(program, process.argv.slice(2), { stdio: "inherit", env });
 child.on("error", (error) => {
   console.error(`${program} cannot be started: ${error.message}`);
   process.exit(1);

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
+use std::path::Path;
+use std::process::Command;
 use std::{env, fs};
 
 use cdkd_build::{Package, local_program, npm_tarballs};
@@ -54,4 +56,31 @@ fn npx_installs_cdkd_and_deploys_an_app() {
     let name = record["resources"]["P"]["physicalId"].as_str().unwrap();
     assert_eq!(aws.api().parameter(name).unwrap().unwrap()["Value"], "live");
     assert_eq!(run("npx", &["--no", "--", "cdkdctl", "no-such-command"]).status.code(), Some(2));
+}
+
+#[test]
+fn the_program_gets_one_interrupt_with_and_without_a_terminal() {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("launcher-{}", std::process::id()));
+    let modules = folder.join("node_modules");
+    let node = workspace::node_folder().unwrap().join("node");
+    let platform =
+        Command::new(&node).args(["-p", "`${process.platform}-${process.arch}`"]).output().unwrap();
+    let package = format!("cdkdctl-{}", String::from_utf8_lossy(&platform.stdout).trim());
+    for name in [&package, "cdkdctl-functions"] {
+        fs::create_dir_all(modules.join(name)).unwrap();
+        fs::write(modules.join(name).join("package.json"), "{}").unwrap();
+    }
+    // Python stands in for the program, and ends with the number of its interrupts.
+    let python = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().unwrap();
+    let python = String::from_utf8(python.stdout).unwrap();
+    std::os::unix::fs::symlink(python.trim(), modules.join(package).join("cdkdctl")).unwrap();
+    let launcher = folder.join("cdkdctl.js");
+    fs::copy(workspace::root().join("infra/npm/cdkdctl.js"), &launcher).unwrap();
+    let driver = workspace::root().join("tests/e2e/tests/npm/interrupt.py");
+    for way in ["terminal", "signal"] {
+        let output =
+            Command::new(python.trim()).arg(&driver).arg(way).args([&node, &launcher]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "1", "{way}: {output:?}");
+    }
+    fs::remove_dir_all(folder).unwrap();
 }
