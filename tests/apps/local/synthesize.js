@@ -63,7 +63,7 @@ fetch(api + "next").then((event) => fetch(api + "1/response", { method: "POST", 
   });
   const add = (scope, id, runtime, code, seconds = 30) =>
     new lambda.Function(scope, id, {
-      runtime, code, environment, handler: "index.handler", layers: scope === stack ? [layer] : [], timeout: cdk.Duration.seconds(seconds),
+      runtime, code, environment, handler: "index.handler", layers: [layer], timeout: cdk.Duration.seconds(seconds),
     });
   const asset = (files) => lambda.Code.fromAsset(folderOf(files));
   add(stack, "Node", lambda.Runtime.NODEJS_22_X, asset({ "index.js": `exports.handler = async (event) => {
@@ -80,7 +80,10 @@ fetch(api + "next").then((event) => fetch(api + "1/response", { method: "POST", 
     "index.py": "import shared\ndef handler(event, context):\n    return [event['say'], shared.NAME, context.get_remaining_time_in_millis() > 0]\n",
   }));
   add(stack, "Provided", lambda.Runtime.PROVIDED_AL2023, asset({ bootstrap: "#!/bin/sh\nexec respond\n" }));
-  const slow = "import subprocess\ndef handler(event, context):\n    subprocess.run(['sh', '-c', 'echo sleeping; exec sleep 600'])\n";
+  add(new cdk.Stack(app, "Neighbour"), "Imports", lambda.Runtime.PYTHON_3_13, lambda.Code.fromInline(
+    "import shared\ndef handler(event, context):\n    return shared.NAME\n",
+  ));
+  const slow = "import shared, subprocess\ndef handler(event, context):\n    subprocess.run(['sh', '-c', 'echo sleeping; exec sleep 600'])\n";
   add(new cdk.NestedStack(stack, "Inner"), "Slow", lambda.Runtime.PYTHON_3_13, lambda.Code.fromInline(slow), 2);
 }
 app.synth();

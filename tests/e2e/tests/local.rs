@@ -60,14 +60,14 @@ impl<'w> Project<'w> {
 
     fn deploy(&self, stack: &str) -> String {
         self.world.aws.api().invoke("cdkd-bootstrap", &json!({})).unwrap();
-        let (code, _, error) = self.run("deploy --yes");
+        let (code, _, error) = self.run(&format!("deploy {stack} --yes"));
         assert_eq!(code, Some(0), "{error}");
         self.world.physical_id(stack, "JobsDF1CC2D4").rsplit('/').next().unwrap().to_owned()
     }
 }
 
-fn interrupt(id: u32) {
-    assert!(Command::new("sh").args(["-c", &format!("kill -INT {id}")]).status().unwrap().success());
+fn send(signal: &str, id: u32) {
+    assert!(Command::new("sh").args(["-c", &format!("kill -{signal} {id}")]).status().unwrap().success());
 }
 
 #[test]
@@ -81,18 +81,20 @@ fn functions_run_here_with_their_layers_and_the_deployed_values() {
     assert_eq!(project.invoke("Local/Python --event event.json", 0), json!(["hi", "layer", true]));
     assert_eq!(project.invoke("Local/Provided --event event.json", 0), json!({ "say": "hi" }));
     assert_eq!(project.invoke("Local/Module", 0), json!(["layer", "later"]));
+    assert_eq!(project.invoke("Neighbour/Imports", 0), "layer");
     assert_eq!(project.invoke("Local/Python", 1)["errorType"], "KeyError");
     assert_eq!(project.invoke("Local/Node", 1)["errorType"], "TypeError");
     assert!(project.run("local invoke Local").2.contains("Local/Python"));
     assert!(world.since(mark).iter().all(|request| request.function.is_some()), "AWS was asked");
 
-    for is_interrupted in [false, true] {
+    for signal in [None, Some("INT"), Some("QUIT")] {
+        let is_interrupted = signal.is_some();
         let mut command = project.command("local invoke Local/Inner --quiet");
         let mut slow = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(slow.stderr.take().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap() == "sleeping"));
-        if is_interrupted {
-            interrupt(slow.id());
+        if let Some(signal) = signal {
+            send(signal, slow.id());
         }
         // The pipe stays open as long as any of the processes lives.
         assert_eq!(lines.count(), 0);
@@ -142,7 +144,7 @@ fn images_and_tasks_run_in_containers_and_leave_none() {
         project.command("local run-task LocalContainers/Endless").stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(endless.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "running");
-    interrupt(endless.id());
+    send("INT", endless.id());
     assert_eq!(endless.wait().unwrap().code(), Some(130));
     let left = Command::new(&docker).args(["ps", "--all", "--quiet"]).output().unwrap();
     assert!(left.status.success() && left.stdout.is_empty(), "{left:?}");

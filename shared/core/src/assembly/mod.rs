@@ -24,6 +24,7 @@ pub mod manifest;
 pub mod metadata;
 mod nested;
 mod order;
+pub mod origin;
 pub mod parts;
 pub mod path;
 pub mod reader;

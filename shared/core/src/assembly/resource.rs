@@ -1,11 +1,14 @@
 //! Finds one resource in an assembly, by its construct path or its logical id.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 
 use super::asset_manifest::AssetManifest;
 use super::constructs::{of_stack, shortened};
 use super::metadata::Metadata;
 use super::nested::nested_template_paths;
+use super::origin::{DeclaredTemplate, origin};
 use super::path::folder;
 use super::tree::{Assembly, AssemblyStack};
 use crate::error::{Code, Error, Result};
@@ -18,25 +21,35 @@ const DEEPEST: usize = 32;
 /// A resource as an assembly declares it.
 #[derive(Clone, Debug)]
 pub struct DeclaredResource {
-    /// The name of the stack that is not nested, and its region if the app gives it one.
-    pub stack: String,
-    pub region: Option<String>,
     /// In a nested stack, the logical ids of the stacks come first, as in `Child~Queue`.
     pub id: String,
     /// The construct path, or else the stack and the id.
     pub name: String,
-    /// All resources of its template.
-    pub resources: Value,
-    pub manifests: Vec<AssetManifest>,
+    /// The templates of the whole app, and the position of its own among them.
+    pub templates: Arc<[DeclaredTemplate]>,
+    pub position: usize,
 }
 
 impl DeclaredResource {
+    pub fn template(&self) -> &DeclaredTemplate {
+        &self.templates[self.position]
+    }
+
     pub fn type_name(&self) -> &str {
-        self.resources[parts(&self.id).1]["Type"].as_str().unwrap_or_default()
+        self.declaration()["Type"].as_str().unwrap_or_default()
     }
 
     pub fn properties(&self) -> &Value {
-        &self.resources[parts(&self.id).1]["Properties"]
+        &self.declaration()["Properties"]
+    }
+
+    /// Returns the resource to which a value of its properties refers, and the template of that.
+    pub fn origin<'r>(&'r self, value: &'r Value) -> Option<(&'r DeclaredTemplate, &'r Value)> {
+        origin(&self.templates, self.template(), value)
+    }
+
+    fn declaration(&self) -> &Value {
+        &self.template().document["Resources"][parts(&self.id).1]
     }
 }
 
@@ -53,13 +66,14 @@ pub fn find(
     types: &[&str],
     wanted: &str,
 ) -> Result<DeclaredResource> {
-    let mut all = Vec::new();
+    let (mut all, mut templates) = (Vec::new(), Vec::new());
     for stack in &assembly.stacks {
-        all.extend(of_types(stack, file, types)?);
+        all.extend(of_types(stack, file, types, &mut templates)?);
     }
     let path = shortened(wanted.trim_matches('/'));
     let is_called = |it: &&DeclaredResource| {
-        [it.name.as_str(), &it.id, parts(&it.id).1, &format!("{}/{}", it.stack, it.id)].contains(&path)
+        let in_stack = format!("{}/{}", templates[it.position].stack, it.id);
+        [it.name.as_str(), &it.id, parts(&it.id).1, &in_stack].contains(&path)
     };
     let mut found: Vec<&DeclaredResource> = all.iter().filter(is_called).collect();
     if found.is_empty() {
@@ -68,7 +82,7 @@ pub fn find(
         );
     }
     let (message, meant) = match found.as_slice() {
-        [one] => return Ok((*one).clone()),
+        [one] => return Ok(DeclaredResource { templates: templates.into(), ..(*one).clone() }),
         [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all.iter().collect()),
         _ => (format!("`{wanted}` stands for several resources"), found),
     };
@@ -77,7 +91,13 @@ pub fn find(
     Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
 }
 
-fn of_types(stack: &AssemblyStack, file: ReadFile<'_>, types: &[&str]) -> Result<Vec<DeclaredResource>> {
+/// Adds the templates of a stack to `templates`, and returns its resources, which do not have the templates yet.
+fn of_types(
+    stack: &AssemblyStack,
+    file: ReadFile<'_>,
+    types: &[&str],
+    templates: &mut Vec<DeclaredTemplate>,
+) -> Result<Vec<DeclaredResource>> {
     let read = |path: &str| {
         let missing = || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
         file(path).map(to_utf8).ok_or_else(missing)
@@ -97,8 +117,8 @@ fn of_types(stack: &AssemblyStack, file: ReadFile<'_>, types: &[&str]) -> Result
             unread.extend(inner.into_iter().map(|(logical_id, path)| (id(&nested, &logical_id), path)));
         }
         let constructs = of_stack([(nested.as_str(), bytes.as_slice())].into_iter(), &metadata);
-        let resources = serde_json::from_slice::<Value>(&bytes).unwrap_or_default()["Resources"].clone();
-        for (logical_id, resource) in resources.as_object().into_iter().flatten() {
+        let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
+        for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
                 let id = id(&nested, logical_id);
                 // If a nested stack has the same logical id, the shortest of their paths is that outside of it.
@@ -108,14 +128,19 @@ fn of_types(stack: &AssemblyStack, file: ReadFile<'_>, types: &[&str]) -> Result
                 let path = constructs.get(&id).map(|it| it.path.clone()).or(shortest);
                 found.push(DeclaredResource {
                     name: path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
-                    stack: artifact.name.clone(),
-                    region: artifact.environment.region.clone(),
                     id,
-                    resources: resources.clone(),
-                    manifests: manifests.clone(),
+                    templates: Arc::default(),
+                    position: templates.len(),
                 });
             }
         }
+        templates.push(DeclaredTemplate {
+            stack: artifact.name.clone(),
+            region: artifact.environment.region.clone(),
+            path: nested,
+            document,
+            manifests: manifests.clone(),
+        });
     }
     Ok(found)
 }

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{Image, Variable, field, plain, refuse, unresolved, unsupported, words};
 use crate::assembly::asset_manifest::{FileSource, Packaging};
+use crate::assembly::origin::DeclaredTemplate;
 use crate::assembly::resource::DeclaredResource;
 use crate::error::{Code, Error, Result};
 use crate::value::{Node, Text};
@@ -24,7 +25,7 @@ pub enum Package {
         handler: String,
         code: SourceOfCode,
         layers: Vec<SourceOfCode>,
-        /// The layers that the stack does not build.
+        /// The layers that the app does not build.
         missing_layers: Vec<String>,
     },
     Image {
@@ -95,7 +96,7 @@ impl Function {
         };
         let code = match declared["Code"].get("ZipFile") {
             Some(_) => plain(field(field(properties, "Code"), "ZipFile")).map(SourceOfCode::Inline),
-            None => asset(resource, &declared["Code"]),
+            None => asset(resource.template(), &declared["Code"]),
         };
         let code = code.ok_or_else(|| {
             Error::new(
@@ -106,8 +107,10 @@ impl Function {
         })?;
         let (mut layers, mut missing_layers) = (Vec::new(), Vec::new());
         for layer in declared["Layers"].as_array().into_iter().flatten() {
-            let own = layer["Ref"].as_str().map(|id| &resource.resources[id]["Properties"]["Content"]);
-            match own.and_then(|content| asset(resource, content)) {
+            match resource
+                .origin(layer)
+                .and_then(|(template, it)| asset(template, &it["Properties"]["Content"]))
+            {
                 Some(source) => layers.push(source),
                 None => missing_layers.push(layer.as_str().map_or_else(|| layer.to_string(), str::to_owned)),
             }
@@ -118,8 +121,8 @@ impl Function {
 }
 
 /// Finds the asset that is published under the `S3Key` of a function or a layer.
-fn asset(resource: &DeclaredResource, place: &Value) -> Option<SourceOfCode> {
-    let mut assets = resource.manifests.iter().flat_map(|manifest| manifest.files.values());
+fn asset(template: &DeclaredTemplate, place: &Value) -> Option<SourceOfCode> {
+    let mut assets = template.manifests.iter().flat_map(|manifest| manifest.files.values());
     match &assets.find(|asset| asset.destinations.values().any(|to| place["S3Key"] == to.key))?.source {
         FileSource::Path { path, packaging: Packaging::Zip } => Some(SourceOfCode::Folder(path.clone())),
         FileSource::Path { path, packaging: Packaging::File } => Some(SourceOfCode::Zip(path.clone())),

@@ -1,12 +1,13 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::assembly::origin::DeclaredTemplate;
 use crate::assembly::resource::DeclaredResource;
 
 fn declared(properties: &Value) -> (DeclaredResource, Node) {
-    let (stack, id, name) = ("S".to_owned(), "It".to_owned(), "S/It".to_owned());
-    let resources = json!({ "It": { "Properties": properties } });
-    let resource = DeclaredResource { stack, region: None, id, name, resources, manifests: Vec::new() };
+    let document = json!({ "Resources": { "It": { "Properties": properties } } });
+    let templates = [DeclaredTemplate { document, ..DeclaredTemplate::default() }].into();
+    let resource = DeclaredResource { id: "It".to_owned(), name: "S/It".to_owned(), templates, position: 0 };
     (resource, with_deployed_values(properties, None))
 }
 

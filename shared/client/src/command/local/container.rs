@@ -38,7 +38,8 @@ pub async fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
         Some(deployed) if image.needs_marker() => deployed.client.asset_repository(&deployed.region).await?,
         _ => None,
     };
-    let Some((tag, source)) = image.source(&target.resource.manifests, of_marker.as_deref()) else {
+    let Some((tag, source)) = image.source(&target.resource.template().manifests, of_marker.as_deref())
+    else {
         return Ok(image.0.clone());
     };
     let (assembly, mut command) = (&target.app.assembly, docker());

@@ -67,11 +67,11 @@ impl<'t> Target<'t> {
             app.synthesize(&arguments, local.region.as_deref(), output)?;
         }
         let resource = resource::find(&app.all_stacks()?, &|path| app.file(path), types, name)?;
-        let mut region = resource.region.clone().or_else(|| local.region.clone());
+        let mut region = resource.template().region.clone().or_else(|| local.region.clone());
         let (mut deployed, mut state) = (None, None);
         if local.from_state {
             let client = connect_in(region.as_deref(), output, terminal).await?;
-            let root = client.find_stack(&resource.stack, region.as_deref()).await?;
+            let root = client.find_stack(&resource.template().stack, region.as_deref()).await?;
             let (nested, logical_id) = parts(&resource.id);
             let record = client.record(&key_of(&root, nested)).await?;
             state = record.resources().find(|(id, _)| *id == logical_id).map(|(_, state)| state.clone());

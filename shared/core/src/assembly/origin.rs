@@ -1,0 +1,130 @@
+//! Follows a reference through the templates of an app to the resource that it names.
+
+use serde_json::Value;
+
+use super::asset_manifest::AssetManifest;
+use crate::state::tree::{id, parts};
+
+/// How many references are followed. Outputs that import each other would have no end.
+const LONGEST_CHAIN: usize = 100;
+
+/// The template of a stack or of a nested stack.
+#[derive(Clone, Debug, Default)]
+pub struct DeclaredTemplate {
+    /// The name of the stack that is not nested, and its region if the app gives it one.
+    pub stack: String,
+    pub region: Option<String>,
+    /// The logical ids of the nested stacks, as in `Child~Grandchild`.
+    pub path: String,
+    pub document: Value,
+    pub manifests: Vec<AssetManifest>,
+}
+
+/// Returns the resource whose `Ref` is the value of an expression in the template `at`, and its template. Returns `None` if the
+/// templates alone do not tell.
+pub fn origin<'t>(
+    all: &'t [DeclaredTemplate],
+    mut at: &'t DeclaredTemplate,
+    mut expression: &'t Value,
+) -> Option<(&'t DeclaredTemplate, &'t Value)> {
+    for _ in 0..LONGEST_CHAIN {
+        if let Some(resource) = expression["Ref"].as_str().and_then(|id| at.document["Resources"].get(id)) {
+            return Some((at, resource));
+        }
+        (at, expression) = follow(all, at, expression)?;
+    }
+    None
+}
+
+/// Returns the expression in another template from which this one gets its value.
+fn follow<'t>(
+    all: &'t [DeclaredTemplate],
+    at: &DeclaredTemplate,
+    expression: &Value,
+) -> Option<(&'t DeclaredTemplate, &'t Value)> {
+    let relative = |path: &str| {
+        all.iter().find(|it| (&it.stack, &it.region) == (&at.stack, &at.region) && it.path == path)
+    };
+    let output =
+        |of: &'t DeclaredTemplate, name: &str| Some((of, of.document["Outputs"][name].get("Value")?));
+    let neighbours =
+        all.iter().filter(|it| it.region.is_none() || at.region.is_none() || it.region == at.region);
+    let (function, argument) = expression.as_object()?.iter().next()?;
+    match function.as_str() {
+        "Ref" => {
+            let (path, logical_id) = parts(&at.path);
+            let parent = relative(path)?;
+            let parameters = &parent.document["Resources"][logical_id]["Properties"]["Parameters"];
+            Some((parent, parameters.get(argument.as_str()?)?))
+        }
+        "Fn::GetAtt" => output(
+            relative(&id(&at.path, argument[0].as_str()?))?,
+            argument[1].as_str()?.strip_prefix("Outputs.")?,
+        ),
+        "Fn::ImportValue" => only(neighbours.flat_map(|of| {
+            let outputs = of.document["Outputs"].as_object().into_iter().flatten();
+            let exports = outputs.filter(|(_, output)| output["Export"]["Name"] == *argument);
+            exports.map(move |(_, output)| (of, &output["Value"]))
+        })),
+        "Fn::GetStackOutput" => {
+            let stack =
+                only(neighbours.filter(|it| it.path.is_empty() && argument["StackName"] == it.stack))?;
+            output(stack, argument["OutputName"].as_str()?)
+        }
+        _ => None,
+    }
+}
+
+fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+    items.next().filter(|_| items.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_reference_is_followed_through_parameters_outputs_and_exports() {
+        let template = |stack: &str, region: &str, path: &str, document| DeclaredTemplate {
+            stack: stack.to_owned(),
+            region: Some(region.to_owned()),
+            path: path.to_owned(),
+            document,
+            manifests: Vec::new(),
+        };
+        let export = |name: &str, value| json!({ "Value": value, "Export": { "Name": name } });
+        let import = |name: &str| json!({ "Fn::ImportValue": name });
+        let owner = |name: &str| json!({ "Resources": { "It": name }, "Outputs": { "O": export(name, json!({ "Ref": "It" })) } });
+        let outputs = json!({
+            "Up": export("up", json!({ "Fn::GetAtt": ["Child", "Outputs.O"] })), "Loop": export("loop", import("loop")),
+        });
+        let passes =
+            json!({ "Resources": { "Child": { "Properties": { "Parameters": { "P": import("up") } } } } });
+        let all = [
+            template("App", "here", "Child", json!({})),
+            template("App", "here", "", passes),
+            template("Base", "here", "", json!({ "Outputs": outputs })),
+            template("Base", "here", "Child", owner("inner")),
+            template("Base", "there", "", owner("far")),
+            template("One", "here", "", owner("twice")),
+            template("Two", "here", "", owner("twice")),
+        ];
+        for (expression, expected) in [
+            (json!({ "Ref": "P" }), Some("inner")),
+            (json!({ "Fn::GetStackOutput": { "StackName": "Base", "OutputName": "Up" } }), Some("inner")),
+            (json!({ "Ref": "Unknown" }), None),
+            (json!("arn"), None),
+            (import("far"), None),
+            (import("twice"), None),
+            (import("loop"), None),
+        ] {
+            assert_eq!(
+                origin(&all, &all[0], &expression).and_then(|(_, it)| it.as_str()),
+                expected,
+                "{expression}"
+            );
+        }
+    }
+}
