@@ -18,8 +18,9 @@ fn f1_a_run_in_waves_fails_in_one_stack_goes_on_and_is_destroyed() {
         let ends = App::from([producer("WaveFirst", &["wave"]), consumer("WaveLast", &["wave"])]);
         (0..99).map(plain).fold(ends, App::stack).stack(plain(99).after(&["Wave7"]))
     };
+    // The fault lasts, because an invocation that a busy emulator lets time out is repeated, and with it the call.
     world.fault(&json!({
-        "type": PARAMETER, "operation": "CREATE", "match": "of 7.", "mode": "event",
+        "type": PARAMETER, "operation": "CREATE", "match": "of 7.", "mode": "event", "times": null,
         "error": { "HandlerErrorCode": "InvalidRequest", "StatusMessage": "not today" },
     }));
     let run = world.try_deploy(app());
@@ -31,6 +32,7 @@ fn f1_a_run_in_waves_fails_in_one_stack_goes_on_and_is_destroyed() {
     assert_eq!(world.held("WaveLast"), world.exported("WaveFirst", "wave"));
     assert_eq!(world.aws.lock("Wave99").unwrap(), None);
 
+    assert!(world.aws.api().plain(http::Method::DELETE, "/_local/faults", &[]).unwrap().status.is_success());
     let run = world.deploy(app());
     assert_eq!(run.outcomes().iter().filter(|it| it.ends_with(" deployed")).count(), 2);
     assert_eq!(world.parameters("Wave").len(), 101);
