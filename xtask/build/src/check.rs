@@ -75,19 +75,20 @@ fn count_tests(output: &str) -> Option<usize> {
         .reduce(|sum, count| sum + count)
 }
 
-/// Prints why checks have failed, and a line for each. Fails if any has, or if no test has the name that was asked for.
+/// Prints a line for each check, and why some have failed. Fails if any has, or if no test has the name that was asked for.
 pub(crate) fn report(outcomes: &[Outcome], wanted: Option<&str>) -> Result<(), String> {
-    let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| !outcome.succeeded).collect();
-    for Outcome { name, output, .. } in &failed {
-        println!("== {name}");
-        output.lines().filter(|line| !line.ends_with("... ok")).for_each(|line| println!("{line}"));
-    }
     for Outcome { name, succeeded, seconds, tests, .. } in outcomes {
         if *tests != Some(0) || !succeeded {
             let word = if *succeeded { "ok" } else { "FAILED" };
             let tests = tests.map(|count| format!("{count} tests")).unwrap_or_default();
             println!("{word:8}{name:48}{tests:>10}{seconds:8.1} s");
         }
+    }
+    // The causes come last, because many logs show only their end.
+    let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| !outcome.succeeded).collect();
+    for Outcome { name, output, .. } in &failed {
+        println!("== {name}");
+        output.lines().filter(|line| !line.ends_with("... ok")).for_each(|line| println!("{line}"));
     }
     if !failed.is_empty() {
         let names: Vec<&str> = failed.iter().map(|outcome| outcome.name.as_str()).collect();
