@@ -20,7 +20,7 @@ pub struct DeclaredTemplate {
     pub manifests: Vec<AssetManifest>,
 }
 
-/// Returns the resource whose `Ref` is the value of an expression in the template `at`, and its template. Returns `None` if the
+/// Returns the resource whose `Ref` or attribute is the value of an expression in the template `at`, and its template. Returns `None` if the
 /// templates alone do not tell.
 pub fn origin<'t>(
     all: &'t [DeclaredTemplate],
@@ -28,10 +28,11 @@ pub fn origin<'t>(
     mut expression: &'t Value,
 ) -> Option<(&'t DeclaredTemplate, &'t Value)> {
     for _ in 0..LONGEST_CHAIN {
-        if let Some(resource) = expression["Ref"].as_str().and_then(|id| at.document["Resources"].get(id)) {
-            return Some((at, resource));
-        }
-        (at, expression) = follow(all, at, expression)?;
+        let Some(next) = follow(all, at, expression) else {
+            let logical_id = expression["Ref"].as_str().or(expression["Fn::GetAtt"][0].as_str())?;
+            return Some((at, at.document["Resources"].get(logical_id)?));
+        };
+        (at, expression) = next;
     }
     None
 }
@@ -63,7 +64,9 @@ fn follow<'t>(
         ),
         "Fn::ImportValue" => only(neighbours.flat_map(|of| {
             let outputs = of.document["Outputs"].as_object().into_iter().flatten();
-            let exports = outputs.filter(|(_, output)| output["Export"]["Name"] == *argument);
+            let exports = outputs.filter(|(_, output)| {
+                name(of, &output["Export"]["Name"]) == Some(name(at, argument).unwrap_or_default())
+            });
             exports.map(move |(_, output)| (of, &output["Value"]))
         })),
         "Fn::GetStackOutput" => {
@@ -73,6 +76,20 @@ fn follow<'t>(
         }
         _ => None,
     }
+}
+
+/// Returns the name of an export if it consists of text and the name of a stack that is not nested.
+fn name(of: &DeclaredTemplate, expression: &Value) -> Option<String> {
+    let stack = of.path.is_empty().then_some(of.stack.as_str());
+    if let Some(text) = expression["Fn::Sub"].as_str() {
+        return Some(text.replace("${AWS::StackName}", stack?)).filter(|it| !it.contains("${"));
+    }
+    if let Some(parts) = expression["Fn::Join"][1].as_array() {
+        let parts: Option<Vec<String>> = parts.iter().map(|part| name(of, part)).collect();
+        return Some(parts?.join(expression["Fn::Join"][0].as_str()?));
+    }
+    let text = if expression["Ref"] == "AWS::StackName" { stack } else { expression.as_str() };
+    text.map(str::to_owned)
 }
 
 fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
@@ -110,12 +127,22 @@ mod tests {
             template("Base", "there", "", owner("far")),
             template("One", "here", "", owner("twice")),
             template("Two", "here", "", owner("twice")),
+            template(
+                "Named",
+                "here",
+                "",
+                json!({ "Resources": { "It": "named" }, "Outputs": { "O": {
+                "Value": { "Fn::GetAtt": ["It", "Arn"] },
+                "Export": { "Name": { "Fn::Join": ["-", [{ "Ref": "AWS::StackName" }, { "Fn::Sub": "${AWS::StackName}" }]] } },
+            } } }),
+            ),
         ];
         for (expression, expected) in [
             (json!({ "Ref": "P" }), Some("inner")),
             (json!({ "Fn::GetStackOutput": { "StackName": "Base", "OutputName": "Up" } }), Some("inner")),
             (json!({ "Ref": "Unknown" }), None),
             (json!("arn"), None),
+            (import("Named-Named"), Some("named")),
             (import("far"), None),
             (import("twice"), None),
             (import("loop"), None),

@@ -25,7 +25,7 @@ pub enum Package {
         handler: String,
         code: SourceOfCode,
         layers: Vec<SourceOfCode>,
-        /// The layers that the app does not build.
+        /// The layers whose assets the templates do not tell.
         missing_layers: Vec<String>,
     },
     Image {

@@ -74,9 +74,9 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         }
         Package::Files { runtime, handler, code, layers, missing_layers } => {
             for layer in missing_layers {
-                target
-                    .terminal
-                    .announce(&format!("the layer {layer} is left out, because the app does not build it"));
+                target.terminal.announce(&format!(
+                    "the layer {layer} is left out, because the templates do not tell which asset it is"
+                ));
             }
             // An ES module finds packages only in the folders above it: first those of the layers, then those of the app, which
             // stand in for the AWS SDK of Lambda.
