@@ -108,7 +108,8 @@ async fn abort_one(
         earlier
     } else {
         let left = UnfinishedState::of_error(&error);
-        close_unfinished(invocation, run, &stack, Keep::Attempt(left)).await?;
+        let started = stack.documents.contains_key(PlanDocument::NAME);
+        close_unfinished(invocation, run, &stack, Keep::after(&error, started)).await?;
         let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
         let report = StackReport {
             warnings: plan.map(|plan| plan.warnings).unwrap_or_default(),

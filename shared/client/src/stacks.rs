@@ -201,6 +201,7 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn endings(&self) -> Result<Endings> {
         let mut found = Endings::default();
+        let (mut on_record, mut unwanted, mut replaced) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         self.each_record(|_, key, body| {
             let Some((record, key)) = key.and_then(|key| Some((Record::parse(body, &key).ok()?, key))) else {
                 return;
@@ -208,14 +209,18 @@ impl Client {
             found
                 .expiring
                 .extend(record.deploy().and_then(|it| it.expires_at).map(|at| (key.clone(), at / 1000)));
-            let left_over = record.deploy().unwrap_or_default().left_over;
-            if !left_over.is_empty() {
-                let ids = left_over.iter().map(|id| id.trim_end_matches('#').to_owned());
-                found.pending_deletes.insert(key.clone(), ids.collect());
-            }
+            let root = lock_of(&key);
+            let in_tree =
+                |logical_id: &str| (root.clone(), id(path_of(&root, &key).unwrap_or_default(), logical_id));
+            on_record.extend(record.ids().map(in_tree));
+            replaced.extend(record.pending_states().map(|(logical_id, _)| in_tree(logical_id)));
+            unwanted.extend(record.deploy().unwrap_or_default().left_over.iter().map(|it| in_tree(it)));
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
+        for (key, id) in unwanted.intersection(&on_record).cloned().chain(replaced) {
+            found.pending_deletes.entry(key).or_default().insert(id);
+        }
         Ok(found)
     }
 

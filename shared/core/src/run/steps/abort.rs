@@ -63,6 +63,16 @@ pub enum Keep {
     Attempt(UnfinishedState),
 }
 
+impl Keep {
+    /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was `started` is no attempt.
+    pub fn after(error: &Error, started: bool) -> Self {
+        let left = UnfinishedState::of_error(error);
+        let is_refused =
+            matches!(error.kind(), Kind::Input | Kind::Refused) && left == UnfinishedState::Failed;
+        if is_refused && !started { Self::Truth } else { Self::Attempt(left) }
+    }
+}
+
 /// What is known about a stack when an error ends the whole run.
 #[derive(Clone, Debug)]
 pub struct StackProgress {
@@ -85,10 +95,8 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
     let summary = |part: &StackProgress| match &part.ended {
         Some(summary) => (summary.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
-            let left = UnfinishedState::of_error(error);
-            let is_refused = matches!(error.kind(), Kind::Input | Kind::Refused);
-            let keep = if is_refused && !part.started { Keep::Truth } else { Keep::Attempt(left) };
-            (StackSummary::new(&part.key, left.outcome()), keep)
+            let outcome = UnfinishedState::of_error(error).outcome();
+            (StackSummary::new(&part.key, outcome), Keep::after(error, part.started))
         }
         None if part.started => {
             (StackSummary::new(&part.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
