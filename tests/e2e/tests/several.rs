@@ -378,7 +378,12 @@ fn p16_a_delete_that_aws_refuses_waits_for_the_next_run() {
         App::from([Stack::with("StuckP", &json!({ "Stays": setting(&json!("v")) })), consumer("StuckC", &[])])
     };
     world.deploy([
-        producer_of("StuckP", &["stuck"], &json!({}), &json!({ "Stays": setting(&json!("v")) })),
+        producer_of(
+            "StuckP",
+            &["stuck"],
+            &json!({}),
+            &json!({ "Stays": setting(&json!("v")), "Gone": setting(&json!("v")) }),
+        ),
         consumer("StuckC", &["stuck"]),
     ]);
     let url = world.physical_id("StuckP", "Q");
@@ -503,6 +508,12 @@ fn e4_an_export_that_is_held_after_a_move_cannot_be_taken_back_alone() {
 
     let cause = world.try_deploy(first(true)).refused("ExportNameTakenError");
     says(&cause, &["`back`", "BackB"]);
+    let status = crate::command::run(world.aws.api(), &["status"]).shows("BackA");
+    assert!(!status.lines().any(|line| line.contains("BackA") && line.contains("failed")), "{status}");
+    world.aws.api().invoke("cdkd-rebuild-index", &json!({ "all": true })).unwrap();
+    world.deploy(consumer("BackD", &["back"]));
+    assert_eq!(world.held("BackD"), world.exported("BackB", "back"));
+    world.destroy("BackD");
     world.deploy(app(true, &[]));
     assert_eq!(world.held("BackC"), world.exported("BackA", "back"));
     settled(&world, &["BackA", "BackB", "BackC"]);
@@ -514,6 +525,8 @@ fn a_failed_deploy_is_shown_until_one_succeeds() {
     let app = |value: &str| Stack::with("Shown", &json!({ "P": setting(&json!(value)) }));
     let has_failed = || crate::command::run(world.aws.api(), &["status"]).shows("Shown").contains("failed");
     world.deploy(app("one"));
+    world.try_deploy(consumer("Shown", &["nothing"])).refused("ExportNotFound");
+    assert!(!has_failed());
     world.fail(PARAMETER, "UPDATE", "Shown");
     world.try_deploy(app("two")).refused("ProvisioningFailed");
     assert!(has_failed());

@@ -45,6 +45,8 @@ pub struct RecordReferences {
     pub reads: Result<Reads>,
     /// The exports that other stacks can import now, with their values in stored form.
     pub exports: Map<String, Value>,
+    /// Those of the exports that only stay for their consumers. Another stack that exports such a name comes first.
+    pub held: Vec<String>,
     /// The record's notes about the secrets in these values, by the name of the export.
     pub texts: Map<String, Value>,
     /// The exports that a run has begun to take away, in the order of the record.
@@ -96,7 +98,7 @@ impl RecordReferences {
                 || withdrawing.contains(name)
                 || claims.contains(name)
         };
-        let Deploy { built_on, app, expires_at, .. } = record.deploy().unwrap_or_default();
+        let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
         let as_text = |(name, digest): (String, Value)| Some((name, digest.as_str()?.to_owned()));
         let others = record.owned_names().into_iter().filter(|name| !known(name)).collect();
         Self {
@@ -104,6 +106,7 @@ impl RecordReferences {
             says_exports: record.says_exports(),
             reads: Reads::of(record),
             retired: record.retired().into_iter().filter(|(name, _)| exports.contains_key(name)).collect(),
+            held: held_exports.into_iter().filter(|name| exports.contains_key(name)).collect(),
             exports,
             texts,
             withdrawing,
@@ -118,6 +121,11 @@ impl RecordReferences {
             expires_at,
             built_on: built_on.into_iter().filter_map(as_text).collect(),
         }
+    }
+
+    /// Whether the stack exports a name only for the consumers that it has.
+    pub fn only_holds(&self, name: &str) -> bool {
+        self.held.iter().any(|held| held == name)
     }
 
     /// Whether the stack owns a name, as in [`Record::owned_names`].

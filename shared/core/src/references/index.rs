@@ -91,15 +91,21 @@ impl Index {
         region: &Region,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences, Option<&'r str>)>,
     ) -> Self {
-        let mut records: Vec<_> = records.into_iter().filter(|(key, ..)| key.region == *region).collect();
-        records.sort_by_key(|&(key, record, _)| precedence(key, record.says_exports));
+        let records = records.into_iter().filter(|(key, ..)| key.region == *region);
+        let mut exports: Vec<_> = records
+            .flat_map(|(key, record, etag)| {
+                record
+                    .exports
+                    .iter()
+                    .map(move |(name, value)| (precedence(key, record, name), key, name, value, etag))
+            })
+            .collect();
+        exports.sort_by_key(|(rank, ..)| *rank);
         let mut index = Self::new(region);
-        for (key, record, etag) in records {
-            for (name, value) in &record.exports {
-                if index.lookup(name).is_none() {
-                    let etag = etag.map(str::to_owned);
-                    index.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag });
-                }
+        for (_, key, name, value, etag) in exports {
+            if index.lookup(name).is_none() {
+                let etag = etag.map(str::to_owned);
+                index.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag });
             }
         }
         index.sort();
@@ -130,7 +136,7 @@ impl Index {
     ///
     /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An
     /// older record owns no name and gets only those that are free (rules E1, E4). So the order in which two
-    /// such stacks are indexed does not matter.
+    /// such stacks are indexed does not matter. An export that is only held takes no name from another stack either.
     pub fn update_for_stack(&mut self, key: &RecordKey, record: &RecordReferences, etag: Option<&str>) {
         if key.region != self.region {
             return;
@@ -138,7 +144,7 @@ impl Index {
         self.retain(|name, entry| entry.producer != *key || record.exports.contains_key(name));
         for (name, value) in &record.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
-            if owner.is_none_or(|owner| owner == *key || record.says_exports) {
+            if owner.is_none_or(|owner| owner == *key || record.says_exports && !record.only_holds(name)) {
                 let (value, etag) = (value.clone(), etag.map(str::to_owned));
                 self.patch(name, &IndexEntry { value, producer: key.clone(), etag });
             }
@@ -201,11 +207,13 @@ impl Index {
 }
 
 /// Returns the sort key of a record that exports a name. The first record gives the name its value. Records
-/// of version 9, which own their names, come before older ones. The scan for a missed import and the rebuilt
-/// index both use this key, so they agree.
-pub(super) fn precedence(key: &RecordKey, says_exports: bool) -> (bool, &RecordKey) {
-    (!says_exports, key)
+/// of version 9, which own their names, come before older ones, and among them those that only hold the name come last. The
+/// scan for a missed import and the rebuilt index both use this key, so they agree.
+pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &str) -> Rank<'k> {
+    (!record.says_exports, record.only_holds(name), key)
 }
+
+pub(super) type Rank<'k> = (bool, bool, &'k RecordKey);
 
 fn read(entry: &Value) -> Option<IndexEntry> {
     let text = |field: &str| entry.get(field).and_then(Value::as_str);

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::export_state::ReleasedExports;
 use super::extract::{RecordReferences, digest};
-use super::index::{Index, precedence};
+use super::index::{Index, Rank, precedence};
 use super::{origins, quoted};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
@@ -175,14 +175,15 @@ impl Resolver {
     /// record does not confirm becomes a miss.
     ///
     /// So does every hit on a record below version 9. Such a record owns no name, and a stack that owns the
-    /// name comes first (rule E1).
+    /// name comes first (rule E1). So does a hit on an export that is only held, because it may have moved (rule E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
+        let held = record.and_then(Record::deploy).unwrap_or_default().held_exports;
         for (name, state) in &mut self.names {
             let State::Hit { producer, value } = state else { continue };
             if producer != key {
                 continue;
             }
-            let now = record.filter(|record| record.says_exports());
+            let now = record.filter(|record| record.says_exports() && !held.contains(name));
             *state = match now.and_then(|record| Some((record, record.export(name)?))) {
                 Some((record, now)) => {
                     self.retired.extend(record.retired().into_keys().filter(|retired| retired == name));
@@ -214,7 +215,7 @@ impl Resolver {
         if misses.is_empty() {
             return Ok(());
         }
-        let mut found: BTreeMap<String, ((bool, &RecordKey), FoundValue)> = BTreeMap::new();
+        let mut found: BTreeMap<String, (Rank<'_>, FoundValue)> = BTreeMap::new();
         for (key, record) in records {
             if key.region != self.own.region {
                 continue;
@@ -228,7 +229,7 @@ impl Resolver {
                 if self.released.contains(&(key.clone(), name.clone())) {
                     continue;
                 }
-                let rank = precedence(key, record.says_exports);
+                let rank = precedence(key, record, name);
                 if misses.contains(name) && found.get(name).is_none_or(|(best, _)| rank < *best) {
                     let text = record.texts.get(name).cloned();
                     let provenance = origins::find(&record.origins, name, value).cloned();
@@ -239,7 +240,11 @@ impl Resolver {
                         provenance,
                         patch: true,
                     };
-                    self.retired.extend(record.retired.contains_key(name).then(|| name.clone()));
+                    if record.retired.contains_key(name) {
+                        self.retired.insert(name.clone());
+                    } else {
+                        self.retired.remove(name);
+                    }
                     found.insert(name.clone(), (rank, one));
                 }
                 self.exported.insert(name.clone());
@@ -404,6 +409,25 @@ mod tests {
 
     fn resolver(names: &[&str], index: &Index) -> Resolver {
         Resolver::new(&key("C"), names.iter().copied(), Some(index), ReleasedExports::new())
+    }
+
+    #[test]
+    fn e29_an_export_that_has_moved_comes_from_its_new_owner() {
+        let mut old = producer("A", &["X"]);
+        old.set_deploy(&crate::state::Deploy { held_exports: vec!["X".into()], ..Default::default() });
+        let records = [(key("A"), old.clone()), (key("B"), producer("B", &["X"]))];
+        for (known, owner) in [(&records[..], "B"), (&records[..1], "A")] {
+            let mut resolver = resolver(&["X"], &index(&[("X", "A", json!("v"))]));
+            resolver.verify(&key("A"), Some(&old));
+            scan(&mut resolver, known).unwrap();
+            assert_eq!(resolver.found("X").unwrap().producer, key(owner));
+
+            let extracts: Vec<_> = known.iter().map(|(key, it)| (key, RecordReferences::of(it))).collect();
+            let mut index =
+                Index::rebuild(&key("A").region, extracts.iter().map(|(key, it)| (*key, it, None)));
+            index.update_for_stack(&key("A"), &extracts[0].1, None);
+            assert_eq!(index.lookup("X").unwrap().producer, key(owner));
+        }
     }
 
     fn scan(resolver: &mut Resolver, records: &[(RecordKey, Record)]) -> Result<()> {
