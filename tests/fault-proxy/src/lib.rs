@@ -190,7 +190,10 @@ impl FaultProxy {
     }
 
     /// Returns the log entries whose number is greater than `since`, but at most [`LOG_LIMIT`].
+    ///
+    /// A request may be answered before its caller is found, so this waits for those searches.
     pub fn log(&self, since: u64) -> Vec<LogEntry> {
+        self.shared.state.wait_for_callers(since);
         self.shared.state.log(since)
     }
 

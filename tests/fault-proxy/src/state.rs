@@ -17,6 +17,9 @@ use crate::rule::{Action, Rule, When};
 /// The number of requests that the log keeps. If there are more, the oldest are removed.
 pub const LOG_LIMIT: usize = 20_000;
 
+/// How long a reader of the log waits for the searches for callers.
+const SEARCH_LIMIT: Duration = Duration::from_secs(10);
+
 /// The calling process of a connection. It is empty until a search has ended, which may find no process.
 pub(crate) type CallerCell = Arc<OnceCell<Option<Caller>>>;
 
@@ -350,6 +353,17 @@ impl ProxyState {
         let mut inner = lock(&self.inner);
         inner.counts = Counts::default();
         inner.log.clear();
+    }
+
+    /// Waits until the searches for the callers of the requests after `since` have ended, but at most for [`SEARCH_LIMIT`].
+    pub(crate) fn wait_for_callers(&self, since: u64) {
+        let is_searched =
+            |request: &&Arc<LoggedRequest>| request.seq > since && !request.caller.initialized();
+        let searched: Vec<_> = lock(&self.inner).log.iter().filter(is_searched).cloned().collect();
+        let began = Instant::now();
+        while searched.iter().any(|request| !request.caller.initialized()) && began.elapsed() < SEARCH_LIMIT {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     pub(crate) fn log(&self, since: u64) -> Vec<LogEntry> {
