@@ -74,7 +74,8 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
     }
 }
 
-/// Reads records, and updates their entries in the index. Returns both, and the records even if the index cannot be read or written.
+/// Reads records, and updates their entries in the index. Returns the records and the updated index.
+/// The records are returned even if the index cannot be read or written.
 async fn update_index(
     region: &Region,
     keys: &[RecordKey],

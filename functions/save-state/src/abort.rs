@@ -109,7 +109,7 @@ async fn abort_one(
     } else {
         let left = UnfinishedState::of_error(&error);
         let started = stack.documents.contains_key(PlanDocument::NAME);
-        close_unfinished(invocation, run, &stack, Keep::after(&error, started)).await?;
+        close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
         let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
         let report = StackReport {
             warnings: plan.map(|plan| plan.warnings).unwrap_or_default(),

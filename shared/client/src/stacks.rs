@@ -323,7 +323,8 @@ fn of_listing(
     let stacks = keys.into_iter().map(|key| {
         let (record, lock) = (records.get(&key.state(prefix)), records.get(&key.lock(prefix)));
         let changed = record.or(lock).copied().unwrap_or_default();
-        // Releases without a history write no marker, so only the time of the template tells of their failures.
+        // Earlier releases of cdkd write neither a history nor a failure marker. For their stacks, a deploy has failed if the
+        // attempted template is not older than the record.
         let attempted =
             templates.get(&key.attempted_template(prefix)).filter(|_| !histories.contains_key(&key));
         let has_failed = templates.contains_key(&history::failure_marker(&key, prefix))

@@ -176,7 +176,7 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await.map(drop)
     }
 
-    /// Returns what [`Self::obsolete`] does, and the marker of a failed deploy.
+    /// Returns the versions to delete after a successful deploy: the [obsolete](Self::obsolete) ones and the failure marker.
     pub async fn obsolete_after_success(
         self,
         mut listed: Vec<StoredObject>,

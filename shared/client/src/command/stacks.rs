@@ -38,7 +38,7 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         StackState::DeployFailed => (Color::Red, stack.state.name()),
         StackState::Deployed => (Color::Green, stack.state.name()),
     };
-    // A run that works on a stack is about to delete them, and the next destroy deletes everything.
+    // Pending deletes are not shown while a run works on the stack, or if its destroy is incomplete.
     let pending_of = |stack: &DeployedStack| {
         let is_idle = stack.state != StackState::Locked && !partly_destroyed.contains(&stack.key);
         pending_deletes.get(&stack.key).filter(|_| is_idle)

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use super::asset_manifest::AssetManifest;
 use super::constructs::{of_stack, shortened};
+use super::cross_stack::{DeclaredTemplate, referenced_resource};
 use super::metadata::Metadata;
 use super::nested::nested_template_paths;
-use super::origin::{DeclaredTemplate, origin};
 use super::path::folder;
 use super::tree::{Assembly, AssemblyStack};
 use crate::error::{Code, Error, Result};
@@ -43,9 +43,9 @@ impl DeclaredResource {
         &self.declaration()["Properties"]
     }
 
-    /// Returns the resource to which a value of its properties refers, and the template of that.
-    pub fn origin<'r>(&'r self, value: &'r Value) -> Option<(&'r DeclaredTemplate, &'r Value)> {
-        origin(&self.templates, self.template(), value)
+    /// Returns the resource to which a value of its properties refers, together with the template that declares it.
+    pub fn referenced_resource<'r>(&'r self, value: &'r Value) -> Option<(&'r DeclaredTemplate, &'r Value)> {
+        referenced_resource(&self.templates, self.template(), value)
     }
 
     fn declaration(&self) -> &Value {
@@ -91,7 +91,8 @@ pub fn find(
     Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
 }
 
-/// Adds the templates of a stack to `templates`, and returns its resources, which do not have the templates yet.
+/// Returns the resources of these types in a stack, and adds its templates to `templates`. The caller has to give the complete
+/// list of templates to the resource that it chooses.
 fn of_types(
     stack: &AssemblyStack,
     file: ReadFile<'_>,

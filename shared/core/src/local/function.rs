@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Image, Variable, field, plain, refuse, unresolved, unsupported, words};
 use crate::assembly::asset_manifest::{FileSource, Packaging};
-use crate::assembly::origin::DeclaredTemplate;
+use crate::assembly::cross_stack::DeclaredTemplate;
 use crate::assembly::resource::DeclaredResource;
 use crate::error::{Code, Error, Result};
 use crate::value::{Node, Text};
@@ -25,7 +25,7 @@ pub enum Package {
         handler: String,
         code: SourceOfCode,
         layers: Vec<SourceOfCode>,
-        /// The layers whose assets the templates do not tell.
+        /// The layers whose code was not found in the assembly.
         missing_layers: Vec<String>,
     },
     Image {
@@ -108,7 +108,7 @@ impl Function {
         let (mut layers, mut missing_layers) = (Vec::new(), Vec::new());
         for layer in declared["Layers"].as_array().into_iter().flatten() {
             match resource
-                .origin(layer)
+                .referenced_resource(layer)
                 .and_then(|(template, it)| asset(template, &it["Properties"]["Content"]))
             {
                 Some(source) => layers.push(source),

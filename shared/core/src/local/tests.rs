@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::assembly::origin::DeclaredTemplate;
+use crate::assembly::cross_stack::DeclaredTemplate;
 use crate::assembly::resource::DeclaredResource;
 
 fn declared(properties: &Value) -> (DeclaredResource, Node) {

@@ -276,6 +276,7 @@ pub fn difference(
     // This lacks what a dead run was withdrawing. The name is claimed anew if the template still has it.
     let mut owned: BTreeSet<String> =
         if before.says_exports() { before.export_names().into_iter().collect() } else { BTreeSet::new() };
+    // Another stack may have taken the name of a held export, so that name is claimed anew too.
     for held in before.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
         owned.remove(&held);
     }

@@ -207,12 +207,13 @@ impl Index {
 }
 
 /// Returns the sort key of a record that exports a name. The first record gives the name its value. Records
-/// of version 9, which own their names, come before older ones, and among them those that only hold the name come last. The
-/// scan for a missed import and the rebuilt index both use this key, so they agree.
+/// of version 9, which own their names, come before older ones. A record that only holds the export comes after its new
+/// owner. The scan for a missed import and the rebuilt index both use this key, so they agree.
 pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &str) -> Rank<'k> {
     (!record.says_exports, record.only_holds(name), key)
 }
 
+/// Whether the record is below version 9, whether it only holds the export, and its key.
 pub(super) type Rank<'k> = (bool, bool, &'k RecordKey);
 
 fn read(entry: &Value) -> Option<IndexEntry> {

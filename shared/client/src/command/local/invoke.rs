@@ -75,7 +75,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         Package::Files { runtime, handler, code, layers, missing_layers } => {
             for layer in missing_layers {
                 target.terminal.announce(&format!(
-                    "the layer {layer} is left out, because the templates do not tell which asset it is"
+                    "the layer {layer} is left out, because its code was not found in the assembly"
                 ));
             }
             // An ES module finds packages only in the folders above it: first those of the layers, then those of the app, which

@@ -64,8 +64,9 @@ pub enum Keep {
 }
 
 impl Keep {
-    /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was `started` is no attempt.
-    pub fn after(error: &Error, started: bool) -> Self {
+    /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was `started`
+    /// does not count as a failed deploy.
+    pub fn after_error(error: &Error, started: bool) -> Self {
         let left = UnfinishedState::of_error(error);
         let is_refused =
             matches!(error.kind(), Kind::Input | Kind::Refused) && left == UnfinishedState::Failed;
@@ -96,7 +97,7 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
         Some(summary) => (summary.clone(), Keep::Truth),
         None if named(&part.key) || parts.len() == 1 => {
             let outcome = UnfinishedState::of_error(error).outcome();
-            (StackSummary::new(&part.key, outcome), Keep::after(error, part.started))
+            (StackSummary::new(&part.key, outcome), Keep::after_error(error, part.started))
         }
         None if part.started => {
             (StackSummary::new(&part.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))

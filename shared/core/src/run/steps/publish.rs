@@ -233,6 +233,7 @@ pub(crate) fn record_deploy(
     for (path, record) in records.own_mut() {
         let (before, mut held_exports) = (record.deploy().unwrap_or_default(), record.export_names());
         let Some(stack) = evaluation.stacks.get(path) else {
+            // The template no longer has this nested stack, so all of its remaining exports are held.
             if held_exports != before.held_exports && record.deploy().is_some() {
                 record.set_deploy(&Deploy { held_exports, ..before });
             }

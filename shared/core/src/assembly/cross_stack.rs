@@ -5,24 +5,24 @@ use serde_json::Value;
 use super::asset_manifest::AssetManifest;
 use crate::state::tree::{id, parts};
 
-/// How many references are followed. Outputs that import each other would have no end.
+/// The most references that are followed, because outputs may import each other in a circle.
 const LONGEST_CHAIN: usize = 100;
 
 /// The template of a stack or of a nested stack.
 #[derive(Clone, Debug, Default)]
 pub struct DeclaredTemplate {
-    /// The name of the stack that is not nested, and its region if the app gives it one.
+    /// The name of the root stack, and its region if the app gives it one.
     pub stack: String,
     pub region: Option<String>,
-    /// The logical ids of the nested stacks, as in `Child~Grandchild`.
+    /// The logical ids of the nested stacks, as in `Child~Grandchild`. It is empty for the root stack.
     pub path: String,
     pub document: Value,
     pub manifests: Vec<AssetManifest>,
 }
 
-/// Returns the resource whose `Ref` or attribute is the value of an expression in the template `at`, and its template. Returns `None` if the
-/// templates alone do not tell.
-pub fn origin<'t>(
+/// Returns the resource to which an expression in the template `at` refers, together with the template that declares it. Returns
+/// `None` if that depends on values that are known only at a deploy.
+pub fn referenced_resource<'t>(
     all: &'t [DeclaredTemplate],
     mut at: &'t DeclaredTemplate,
     mut expression: &'t Value,
@@ -43,56 +43,59 @@ fn follow<'t>(
     at: &DeclaredTemplate,
     expression: &Value,
 ) -> Option<(&'t DeclaredTemplate, &'t Value)> {
-    let relative = |path: &str| {
+    let of_same_stack = |path: &str| {
         all.iter().find(|it| (&it.stack, &it.region) == (&at.stack, &at.region) && it.path == path)
     };
     let output =
         |of: &'t DeclaredTemplate, name: &str| Some((of, of.document["Outputs"][name].get("Value")?));
-    let neighbours =
+    let of_same_region =
         all.iter().filter(|it| it.region.is_none() || at.region.is_none() || it.region == at.region);
     let (function, argument) = expression.as_object()?.iter().next()?;
     match function.as_str() {
         "Ref" => {
             let (path, logical_id) = parts(&at.path);
-            let parent = relative(path)?;
+            let parent = of_same_stack(path)?;
             let parameters = &parent.document["Resources"][logical_id]["Properties"]["Parameters"];
             Some((parent, parameters.get(argument.as_str()?)?))
         }
         "Fn::GetAtt" => output(
-            relative(&id(&at.path, argument[0].as_str()?))?,
+            of_same_stack(&id(&at.path, argument[0].as_str()?))?,
             argument[1].as_str()?.strip_prefix("Outputs.")?,
         ),
-        "Fn::ImportValue" => only(neighbours.flat_map(|of| {
-            let outputs = of.document["Outputs"].as_object().into_iter().flatten();
-            let exports = outputs.filter(|(_, output)| {
-                name(of, &output["Export"]["Name"]) == Some(name(at, argument).unwrap_or_default())
-            });
-            exports.map(move |(_, output)| (of, &output["Value"]))
-        })),
+        "Fn::ImportValue" => {
+            let wanted = &export_name(at, argument)?;
+            single(of_same_region.flat_map(|of| {
+                let outputs = of.document["Outputs"].as_object().into_iter().flatten();
+                let exports =
+                    outputs.filter(|(_, it)| export_name(of, &it["Export"]["Name"]).as_ref() == Some(wanted));
+                exports.map(move |(_, output)| (of, &output["Value"]))
+            }))
+        }
         "Fn::GetStackOutput" => {
             let stack =
-                only(neighbours.filter(|it| it.path.is_empty() && argument["StackName"] == it.stack))?;
+                single(of_same_region.filter(|it| it.path.is_empty() && argument["StackName"] == it.stack))?;
             output(stack, argument["OutputName"].as_str()?)
         }
         _ => None,
     }
 }
 
-/// Returns the name of an export if it consists of text and the name of a stack that is not nested.
-fn name(of: &DeclaredTemplate, expression: &Value) -> Option<String> {
+/// Evaluates the name of an export, if it consists only of text and the `AWS::StackName` of a root stack.
+fn export_name(of: &DeclaredTemplate, expression: &Value) -> Option<String> {
     let stack = of.path.is_empty().then_some(of.stack.as_str());
     if let Some(text) = expression["Fn::Sub"].as_str() {
         return Some(text.replace("${AWS::StackName}", stack?)).filter(|it| !it.contains("${"));
     }
     if let Some(parts) = expression["Fn::Join"][1].as_array() {
-        let parts: Option<Vec<String>> = parts.iter().map(|part| name(of, part)).collect();
+        let parts: Option<Vec<String>> = parts.iter().map(|part| export_name(of, part)).collect();
         return Some(parts?.join(expression["Fn::Join"][0].as_str()?));
     }
     let text = if expression["Ref"] == "AWS::StackName" { stack } else { expression.as_str() };
     text.map(str::to_owned)
 }
 
-fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+/// Returns the item if there is exactly one.
+fn single<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     items.next().filter(|_| items.next().is_none())
 }
 
@@ -148,7 +151,7 @@ mod tests {
             (import("loop"), None),
         ] {
             assert_eq!(
-                origin(&all, &all[0], &expression).and_then(|(_, it)| it.as_str()),
+                referenced_resource(&all, &all[0], &expression).and_then(|(_, it)| it.as_str()),
                 expected,
                 "{expression}"
             );
