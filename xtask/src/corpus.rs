@@ -186,7 +186,7 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
         }
         Error::all(findings.errors)?;
         let again = paper.plan(&paper.deploy()?)?;
-        if again.shown["changes"] != false {
+        if again.shown.changes {
             return Err(Error::new(
                 Code::InternalError,
                 format!("a second deploy has changes: {}", again.text),

@@ -114,10 +114,8 @@ fn cases_of(
         let plan = paper.plan(&record)?.shown;
         for (path, after) in templates(stack, &paper.deploy()?) {
             let before = before.remove(&path).unwrap_or_else(|| json!({ "Resources": {} }));
-            let rights = plan["rights"].as_array().into_iter().flatten();
-            let shown = rights
-                .filter(|it| parts(it["id"].as_str().unwrap_or_default()).0 == path)
-                .map(Value::to_string);
+            let rights = plan.rights.iter().filter(|right| parts(&right.id).0 == path);
+            let shown = rights.map(|right| json!(right).to_string());
             if before["Resources"] != after["Resources"] {
                 let name = format!("{} {} {path}", assembly.display(), stack.name);
                 cases.push(Case { name, templates: [before, after], shown: shown.collect() });

@@ -18,7 +18,6 @@ use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
-use serde_json::Value;
 
 use crate::plans::RunPlans;
 use crate::prepare::{changed, find_unchanged};
@@ -129,9 +128,9 @@ pub(crate) async fn destroy(
             outlook.refusals.extend(refusals.iter().map(Cause::from));
         }
         let account = Some(invocation.settings.account.to_string());
-        let mut shown = show::document(&plan, &show::Around { account, paths, ..show::Around::default() });
+        let mut shown = show::view(&plan, &show::Around { account, paths, ..show::Around::default() });
         // Even a stack without resources loses its record.
-        shown["changes"] = true.into();
+        shown.changes = true;
         findings.add(&plan, PlanDocument::new(&run.execution, plan.clone(), None), shown);
     }
     let verdicts = Box::pin(gate::destroy(invocation, run, task, &config.stacks())).await?;
@@ -145,7 +144,7 @@ pub(crate) async fn destroy(
 struct Findings {
     summaries: Vec<StackSummary>,
     plans: Vec<PlanDocument>,
-    shown: Vec<Value>,
+    shown: Vec<show::StackView>,
     /// The warnings about the run as a whole.
     warnings: Vec<String>,
     notices: Vec<String>,
@@ -154,9 +153,9 @@ struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, plan: &Plan, document: PlanDocument, shown: Value) {
+    fn add(&mut self, plan: &Plan, document: PlanDocument, shown: show::StackView) {
         self.summaries.push(StackSummary {
-            changes: shown["changes"].as_bool(),
+            changes: Some(shown.changes),
             counts: Some(plan.counts()),
             ..StackSummary::new(&plan.key, Outcome::Planned)
         });

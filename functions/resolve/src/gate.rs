@@ -12,7 +12,6 @@ use cdkd_core::run::steps::review::{Names, Review};
 use cdkd_core::run::steps::rules::{id_of_destroy, review_request, verdict};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
-use serde_json::Value;
 
 use crate::plans::RunPlans;
 use crate::{each, read};
@@ -32,7 +31,7 @@ impl Verdicts {
         invocation: &Invocation,
         function: &str,
         (run, action, claims): (&Run, &str, &Claims),
-        shown: &[Value],
+        shown: &[show::StackView],
     ) {
         match verdict(reviewer::ask(invocation, function, &review_request(run, action, claims, shown)).await)
         {
@@ -124,8 +123,8 @@ pub(crate) async fn destroy(
     if let Some(function) = rules.reviewer(keys).filter(|_| run.dry_run || verdicts.refusals.is_empty()) {
         let account = Some(invocation.settings.account.to_string());
         let around = |paths| show::Around { account: account.clone(), paths, ..show::Around::default() };
-        let shown: Vec<Value> =
-            found.iter().map(|(plan, _, paths)| show::document(plan, &around(paths.clone()))).collect();
+        let shown: Vec<show::StackView> =
+            found.iter().map(|(plan, _, paths)| show::view(plan, &around(paths.clone()))).collect();
         let action = if task.retain_all {
             "forget"
         } else if conditions.only_if_expired {

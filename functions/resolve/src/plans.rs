@@ -23,7 +23,6 @@ use cdkd_core::run::steps::review::{Names, Review, is_downstream};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::tree::key_of;
 use cdkd_core::{Error, Result};
-use serde_json::{Value, json};
 
 use crate::intent::{check_consumers, check_importers, importers};
 use crate::moves::{self, Moves};
@@ -173,7 +172,7 @@ impl<'a> RunPlans<'a> {
     }
 
     /// Returns the documents that show the plans to people.
-    pub async fn shown(&self) -> Vec<Value> {
+    pub async fn shown(&self) -> Vec<show::StackView> {
         let mut known = show::KnownResources::default();
         for (stack, _) in &self.stacks {
             known.add(&stack.record, self.paths_of(stack.key()));
@@ -197,23 +196,27 @@ impl<'a> RunPlans<'a> {
                 } else {
                     self.importers_in(&key.region)
                 },
-                ambiguous: ambiguities.iter().filter(|it| it.key == *key).map(|it| json!(it)).collect(),
+                ambiguous: ambiguities
+                    .iter()
+                    .filter(|it| it.key == *key)
+                    .map(|it| show::AmbiguousMove::new(&it.type_name, &it.from, &it.to))
+                    .collect(),
                 unnamed_stage: self.review.unnamed_stages.get(&id(key)).cloned(),
                 ..stack.around(planned, &self.consumers(planned, &names).await)
             };
-            shown.push(show::document(&planned.plan, &around));
+            shown.push(show::view(&planned.plan, &around));
         }
         show::name_imports(&mut shown);
         shown
     }
 
     /// Returns a move as the document of a plan has it, with the construct paths of its two ends.
-    fn with_paths(&self, moved: &Move, region: &Region) -> Value {
+    fn with_paths(&self, moved: &Move, region: &Region) -> show::MoveView {
         let mut shown = moved.shown();
-        for (field, end) in [("from", &moved.from), ("to", &moved.to)] {
+        for (place, end) in [(&mut shown.from, &moved.from), (&mut shown.to, &moved.to)] {
             let key = RecordKey::new(end.stack.clone(), region.clone());
             if let Some(path) = self.paths_of(&key).get(&end.logical_id) {
-                shown[field]["path"] = json!(path);
+                place.path = Some(path.clone());
             }
         }
         shown

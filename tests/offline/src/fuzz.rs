@@ -237,7 +237,7 @@ fn check_template(input: &[u8]) {
         assert!(plan.text.lines().all(|line| line.chars().count() <= 80));
         let record = paper.deploy()?;
         let again = paper.plan(&record)?;
-        assert_eq!(again.shown["changes"], false, "{}", again.text);
+        assert!(!again.shown.changes, "{}", again.text);
         Ok(())
     };
     if let Err(error) = plan_and_deploy() {

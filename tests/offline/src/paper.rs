@@ -41,7 +41,7 @@ impl Imports for AllImports {
 pub struct Planned {
     pub plan: Plan,
     /// The plan as JSON.
-    pub shown: Value,
+    pub shown: show::StackView,
     /// The plan as people see it.
     pub text: String,
 }
@@ -149,7 +149,7 @@ impl Paper {
                 continue;
             }
             let plan = plan?;
-            let shown = show::document(&plan, &show::Around::default());
+            let shown = show::view(&plan, &show::Around::default());
             let text = show::text(std::slice::from_ref(&shown));
             return Ok(Planned { plan, shown, text });
         }

@@ -136,7 +136,7 @@ pub fn measure() -> Result<Value> {
             let start = Instant::now();
             let planned = plan(template, record)?;
             best = best.min(start.elapsed().as_secs_f64() * 1000.0);
-            if (planned.shown["changes"] == true) != changes {
+            if planned.shown.changes != changes {
                 return Err(Error::new(cdkd_core::Code::InternalError, planned.text));
             }
         }

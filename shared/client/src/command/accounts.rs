@@ -8,7 +8,8 @@ use cdkd_core::assembly::accounts::{AccountPlan, AccountRun};
 use cdkd_core::assembly::input::ALL_STACKS;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::name::Account;
-use cdkd_core::run::reports::result::{PlanView, view};
+use cdkd_core::plan::show::StackView;
+use cdkd_core::run::reports::result::view;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::{Map, Value, json};
@@ -218,7 +219,7 @@ fn describe(run: &AccountRun, result: &mut Value) {
             notices.push(json!(notice));
         }
         let is_stack = |plan: &&mut Value| {
-            let plan: PlanView = view(plan);
+            let plan: StackView = view(plan);
             plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
         };
         let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_stack);

@@ -167,8 +167,8 @@ fn listed_ids(mapping: &Value) -> Option<Vec<(&String, String)>> {
 async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<String, Value>> {
     let planned = request.plan(terminal).await?.succeeded()?;
     let mut ids = Map::new();
-    for plan in planned.plans() {
-        for resource in plan.resources.iter().filter(|it| it.operation == Operation::Create) {
+    for plan in planned.shown() {
+        for resource in plan.resources.iter().filter(|it| it.is(Operation::Create)) {
             let name = format!("{}:{}", plan.stack, resource.id);
             let id = terminal
                 .ask(&format!("The id of {name} ({}), or leave empty to create it: ", resource.type_name))?;

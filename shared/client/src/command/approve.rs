@@ -138,7 +138,7 @@ fn after(changed: &[String], error: &Error) -> Error {
 /// Makes the plan, with the moves that it offers if a person wants them.
 async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     let planned = request.plan(terminal).await?.succeeded()?;
-    if planned.plans().all(|plan| plan.offered_moves.is_empty()) || !approver.asks(terminal) {
+    if planned.shown().iter().all(|plan| plan.offered_moves.is_empty()) || !approver.asks(terminal) {
         return Ok(planned);
     }
     terminal.announce_plan(&planned.plan_text(terminal));

@@ -9,7 +9,7 @@ use cdkd_core::assembly::constructs::Construct;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::plan::losses::deletes_data;
-use cdkd_core::plan::show::{Around, document, security};
+use cdkd_core::plan::show::{Around, security, view};
 use cdkd_core::plan::{self, Retained};
 use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::queue::order;
@@ -255,8 +255,8 @@ impl Destroy {
         };
         let paths =
             resources.iter().filter_map(|it| Some((it.logical_id.clone(), it.path.clone()?))).collect();
-        let shown = document(&plan, &Around { paths, ..Around::default() });
-        if show::items(&shown["rights"]).next().is_none() {
+        let shown = view(&plan, &Around { paths, ..Around::default() });
+        if shown.rights.is_empty() {
             return Vec::new();
         }
         security(&[shown]).trim_end().lines().map(|line| format!("  {line}")).collect()

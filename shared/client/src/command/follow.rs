@@ -7,12 +7,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
-use cdkd_core::plan::show::{Remarks, report};
+use cdkd_core::plan::show::{Remarks, StackView, report};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackOfLevel;
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::run::reports::progress::Progress;
-use cdkd_core::run::reports::result::{OutputView, PlanView, ResultView, view};
+use cdkd_core::run::reports::result::{OutputView, ResultView, view};
 use cdkd_core::run::steps::apply::{DoneStep, Work};
 use cdkd_core::run::steps::finish::StackResult;
 use serde_json::Value;
@@ -53,13 +53,9 @@ impl Ended {
         Self { error: error.map(|error| error.with_errors_of(&view.stacks)), view, result, plan }
     }
 
-    /// Returns the documents of the plans of a dry run.
-    pub fn shown(&self) -> &[Value] {
+    /// Returns the views of the plans of a dry run.
+    pub fn shown(&self) -> &[StackView] {
         &self.view.shown
-    }
-
-    pub fn plans(&self) -> impl Iterator<Item = PlanView> {
-        self.shown().iter().map(view)
     }
 
     pub fn plan_id(&self) -> Option<&str> {

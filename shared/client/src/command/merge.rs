@@ -33,9 +33,9 @@ pub fn merge<'a>(
             entry
         };
         stacks.extend(items(&ended.result["stacks"]).map(with_account));
-        shown.extend(ended.shown().iter().map(with_account));
+        shown.extend(items(&ended.result["shown"]).map(with_account));
         // A plan shows the warnings of its stacks in their places.
-        let in_plans: Vec<String> = ended.plans().flat_map(|plan| plan.warnings).collect();
+        let in_plans: Vec<&String> = ended.shown().iter().flat_map(|plan| &plan.warnings).collect();
         for (all, own) in [(&mut notices, &ended.view.notices), (&mut warnings, &ended.view.warnings)] {
             all.extend(own.iter().filter(|text| !in_plans.contains(text)).map(|text| of_account(text)));
         }

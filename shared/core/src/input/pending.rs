@@ -3,29 +3,23 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::name::{Account, RecordKey};
+use crate::plan::show::StackView;
 
 /// The outputs as `ACCOUNT/STACK/REGION/OUTPUT`. `*` stands for all outputs of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingOutputs(BTreeSet<String>);
 
 impl PendingOutputs {
-    /// Adds the outputs that the documents of an account's plans create or change.
-    pub fn add(&mut self, account: &str, plans: &[Value]) {
-        fn items<'v>(plan: &'v Value, field: &str) -> impl Iterator<Item = &'v Value> {
-            plan[field].as_array().into_iter().flatten()
-        }
+    /// Adds the outputs that the plans of an account create or change.
+    pub fn add(&mut self, account: &str, plans: &[StackView]) {
         for plan in plans {
-            let [stack, region] = ["stack", "region"].map(|field| plan[field].as_str().unwrap_or_default());
-            let changed =
-                items(plan, "outputs").chain(items(plan, "exports")).filter(|it| it.get("after").is_some());
+            let changed = plan.published().filter(|output| output.after.is_some());
             // Nothing can be read with a role that CDK has yet to create for the reader.
-            let admits_reader = items(plan, "resources")
-                .any(|it| it["id"].as_str().is_some_and(|id| id.contains("GetStackOutput")));
-            let names = changed.filter_map(|it| it["name"].as_str()).chain(admits_reader.then_some("*"));
-            self.0.extend(names.map(|name| format!("{account}/{stack}/{region}/{name}")));
+            let admits_reader = plan.resources.iter().any(|resource| resource.id.contains("GetStackOutput"));
+            let names = changed.map(|output| output.name.as_str()).chain(admits_reader.then_some("*"));
+            self.0.extend(names.map(|name| format!("{account}/{}/{}/{name}", plan.stack, plan.region)));
         }
     }
 
@@ -51,7 +45,7 @@ mod tests {
             json!({"stack": "Net", "region": "us-east-1", "outputs": outputs}),
             json!({"stack": "Data", "region": "us-east-1", "resources": [{"id": "GetStackOutputRole1A"}]}),
         ];
-        pending.add("111111111111", &plans);
+        pending.add("111111111111", &plans.map(|plan| serde_json::from_value(plan).unwrap()));
         let has = |account: &str, stack: &str, output: &str| {
             pending.has(&account.parse().unwrap(), &key(stack), output)
         };

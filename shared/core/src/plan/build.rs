@@ -342,6 +342,7 @@ impl Planner<'_> {
             weight: 1,
             repoints: false,
             may_replace: false,
+            refuses_replacement: false,
             provider: None,
             exports: Vec::new(),
             is_exposed: false,

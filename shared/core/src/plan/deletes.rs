@@ -111,6 +111,7 @@ pub(super) fn deletes_but(
             why: Vec::new(),
             repoints: false,
             may_replace: false,
+            refuses_replacement: false,
             provider: None,
             exports: Vec::new(),
             is_exposed: false,

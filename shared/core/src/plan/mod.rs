@@ -115,6 +115,7 @@ pub enum Phase {
 /// What a run does to one resource. Plan, schedule, journal and rollback all use this unit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored plan")]
 pub struct Step {
     /// The id is unique in the plan. It is the logical id, or `LogicalId#n` for a pending delete.
     pub id: String,
@@ -152,6 +153,9 @@ pub struct Step {
     /// are not known yet. No other update or check replaces anything (rule P32).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_replace: bool,
+    /// Whether the update is tried although AWS may want a replacement. If it does, the deploy fails and keeps the resource.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_replacement: bool,
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (rule E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<String>,
@@ -315,7 +319,6 @@ impl Plan {
         let list = |(operation, verb): (Operation, &str)| {
             let steps = self.applies.iter().filter(|step| step.repoints && step.operation == operation);
             let ids: Vec<String> = steps.map(|step| format!("`{}`", step.id)).collect();
-            let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
             (!ids.is_empty()).then(|| format!("{verb}: {}", show::listed(&ids)))
         };
         let operations = [(Operation::Update, "updated"), (Operation::Replace, "replaced")];
@@ -347,7 +350,7 @@ impl Step {
 
     /// Whether the step ends a resource's time in the stack, or may do so.
     pub fn removes(&self) -> bool {
-        self.may_replace
+        self.may_replace && !self.refuses_replacement
             || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
     }
 

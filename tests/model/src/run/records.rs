@@ -480,6 +480,7 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         policy: None,
         repoints: false,
         may_replace: false,
+        refuses_replacement: false,
         provider: None,
         exports: Vec::new(),
         is_exposed: false,

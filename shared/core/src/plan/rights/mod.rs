@@ -1,6 +1,7 @@
 //! Finds the permissions that a plan widens. A permission is who, what and on what, together, so it is also new if a policy
 //! stays as it is and gets another holder.
 
+mod right;
 mod statements;
 #[cfg(test)]
 mod tests;
@@ -9,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-pub use self::statements::changed_statements;
+pub use self::right::{Right, RightChange};
+pub use self::statements::{StatementChange, changed_statements};
 use self::statements::{denies, has_denials, in_property, list, properties, uncovered};
 use super::{Operation, Plan, Step};
 use crate::json::scalar;
@@ -36,30 +38,6 @@ const LABELS: [&str; 9] = [
 /// The lists of the managed policies of an identity or a permission set.
 const ATTACHMENTS: [&str; 3] = ["ManagedPolicyArns", "ManagedPolicies", "CustomerManagedPolicyReferences"];
 
-/// How a resource widens permissions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
-#[strum(serialize_all = "camelCase")]
-enum Change {
-    /// A statement allows something that it did not, or to somebody else.
-    Allow,
-    /// A statement no longer denies something.
-    NoLongerDeny,
-    /// An identity gets a managed policy.
-    Attach,
-    /// An identity loses a managed policy that denies something.
-    Detach,
-    /// An identity no longer has this permissions boundary.
-    Unbind,
-    /// A resource acts with a role that exists already.
-    UseRole,
-    /// A resource gives a permission without a policy document, or with one that cannot be read.
-    Grant,
-    /// A security group lets more traffic in.
-    LetIn,
-    /// A security group lets more traffic out.
-    LetOut,
-}
-
 /// Something to which a policy is attached: an identity, or a resource.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Holder<'v> {
@@ -69,7 +47,7 @@ struct Holder<'v> {
 
 /// A permission that a step widens.
 struct Widening<'v> {
-    change: Change,
+    change: RightChange,
     what: Value,
     /// The part of a statement that its holders did not have.
     part: Option<Value>,
@@ -77,32 +55,30 @@ struct Widening<'v> {
 }
 
 impl Widening<'_> {
-    fn of(change: Change, what: &Value) -> Self {
+    fn of(change: RightChange, what: &Value) -> Self {
         Self { change, what: what.clone(), part: None, holders: Vec::new() }
     }
 
-    fn entry(&self, id: &str) -> Value {
-        let names = |is_identity: bool| -> Vec<&Value> {
-            self.holders.iter().filter(|it| it.is_identity == is_identity).map(|it| it.name).collect()
+    fn right(&self, id: &str) -> Right {
+        let names = |is_identity: bool| -> Vec<Value> {
+            self.holders.iter().filter(|it| it.is_identity == is_identity).map(|it| it.name.clone()).collect()
         };
-        let mut entry =
-            json!({ "id": id, "change": <&str>::from(self.change), "who": names(true), "what": self.what });
-        if let Some(part) = self.part.as_ref().filter(|part| **part != self.what) {
-            entry["gained"] = part.clone();
+        Right {
+            id: id.to_owned(),
+            change: self.change,
+            who: names(true),
+            what: self.what.clone(),
+            gained: self.part.clone().filter(|part| *part != self.what),
+            on: names(false),
+            ..Right::default()
         }
-        if !names(false).is_empty() {
-            entry["on"] = json!(names(false));
-        }
-        entry
     }
 }
 
-/// Returns an entry `{id, change, who, what, gained?, on?}` for each permission that the plan widens. `who` are the identities and `on`
-/// the resources to which a policy is attached. `what` is the whole statement or rule, or the ARN of a policy or a role.
-/// `gained` is the statement without what was allowed before.
+/// Returns each permission that the plan widens.
 ///
 /// [`Around`](super::show::Around) explains the other arguments.
-pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<String, Value>) -> Vec<Value> {
+pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<String, Value>) -> Vec<Right> {
     // A policy may have the physical id of its holder.
     let is_holder = |name: &str| !(is_policy(name) || facts(name).is_attachment || is_custom(name));
     let holders = |operation: Operation| {
@@ -149,7 +125,7 @@ pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<Stri
         if let Some(old) = predecessors.get(step.id.as_str()) {
             it.before = models(old).before;
         }
-        found.extend(it.widenings(&others).iter().map(|it| it.entry(&step.logical_id)));
+        found.extend(it.widenings(&others).iter().map(|it| it.right(&step.logical_id)));
     }
     found
 }
@@ -246,10 +222,10 @@ impl<'v> Models<'v> {
         for property in properties(self.before, self.after) {
             let (old, new) = (in_property(self.before, property), in_property(self.after, property));
             let allows = new.iter().filter(|it| !denies(it));
-            let allows = allows.map(|it| (Change::Allow, it, &old, &new_holders, &old_holders));
+            let allows = allows.map(|it| (RightChange::Allow, it, &old, &new_holders, &old_holders));
             let is_passed_on = |denial| has_successors && new.iter().any(|it| is_for_successor(denial, it));
             let denials = old.iter().filter(|it| denies(it) && !is_gone && !is_passed_on(*it));
-            let denials = denials.map(|it| (Change::NoLongerDeny, it, &new, &staying, &new_holders));
+            let denials = denials.map(|it| (RightChange::NoLongerDeny, it, &new, &staying, &new_holders));
             for (change, statement, others, holders, other_holders) in allows.chain(denials) {
                 let (kept, joined): (Vec<_>, Vec<_>) =
                     holders.iter().partition(|it| other_holders.contains(it));
@@ -261,7 +237,7 @@ impl<'v> Models<'v> {
             }
             if new.is_empty() && self.added(property).into_iter().any(|it| is_unreadable_policy(property, it))
             {
-                found.push(Widening::of(Change::Grant, &json!({ property: self.after[property] })));
+                found.push(Widening::of(RightChange::Grant, &json!({ property: self.after[property] })));
             }
         }
         found
@@ -274,16 +250,19 @@ impl<'v> Models<'v> {
             policy.as_str().is_some_and(|arn| denying.contains(arn)) || policy.to_string().contains("Deny")
         };
         for property in ATTACHMENTS {
-            found.extend(self.added(property).into_iter().map(|policy| Widening::of(Change::Attach, policy)));
+            found.extend(
+                self.added(property).into_iter().map(|policy| Widening::of(RightChange::Attach, policy)),
+            );
             let detached = only_in(&self.before[property], &self.after[property]).into_iter();
-            found.extend(detached.filter(has_denials).map(|policy| Widening::of(Change::Detach, policy)));
+            found
+                .extend(detached.filter(has_denials).map(|policy| Widening::of(RightChange::Detach, policy)));
         }
         if !is_policy(self.type_name) {
             let left = only_in(&self.before["Groups"], &self.after["Groups"]).into_iter();
-            found.extend(left.filter(has_denials).map(|group| Widening::of(Change::Detach, group)));
+            found.extend(left.filter(has_denials).map(|group| Widening::of(RightChange::Detach, group)));
         }
         let boundaries = only_in(&self.before["PermissionsBoundary"], &self.after["PermissionsBoundary"]);
-        found.extend(boundaries.into_iter().map(|boundary| Widening::of(Change::Unbind, boundary)));
+        found.extend(boundaries.into_iter().map(|boundary| Widening::of(RightChange::Unbind, boundary)));
         found
     }
 
@@ -301,7 +280,7 @@ impl<'v> Models<'v> {
             id.is_some_and(|id| new_roles.contains(&id))
         };
         let existing = roles.filter(|role| !is_new(&role.to_string()));
-        existing.map(|role| Widening::of(Change::UseRole, role)).collect()
+        existing.map(|role| Widening::of(RightChange::UseRole, role)).collect()
     }
 
     /// Compares the properties that give permissions without a policy document.
@@ -311,7 +290,9 @@ impl<'v> Models<'v> {
             let added =
                 granting.iter().flat_map(|name| self.added(name).into_iter().map(move |item| (name, item)));
             let added = added.filter(|(_, item)| *item != "Private");
-            return added.map(|(name, item)| Widening::of(Change::Grant, &json!({ *name: item }))).collect();
+            return added
+                .map(|(name, item)| Widening::of(RightChange::Grant, &json!({ *name: item })))
+                .collect();
         }
         let mut names = properties(self.before, self.after);
         names.retain(|name| !LABELS.contains(name));
@@ -324,7 +305,7 @@ impl<'v> Models<'v> {
             .iter()
             .filter_map(|name| Some(((*name).to_owned(), self.after.get(name)?.clone())))
             .collect();
-        vec![Widening::of(Change::Grant, &what.into())]
+        vec![Widening::of(RightChange::Grant, &what.into())]
     }
 
     /// Finds the settings with which an existing resource is no longer closed to everybody.
@@ -338,12 +319,12 @@ impl<'v> Models<'v> {
         });
         let setting =
             |(pointer, open): (&str, &str)| json!({ pointer.rsplit('/').next().unwrap_or(pointer): open });
-        opened.map(|it| Widening::of(Change::Grant, &setting(it))).collect()
+        opened.map(|it| Widening::of(RightChange::Grant, &setting(it))).collect()
     }
 
     /// Compares the rules of security groups, and the resources that stand for a statement.
     fn of_type(&self) -> Vec<Widening<'v>> {
-        let rules = |change: Change, before: &Value, after: &Value| {
+        let rules = |change: RightChange, before: &Value, after: &Value| {
             let old: Vec<Value> = list(before).into_iter().map(without_description).collect();
             let new = list(after)
                 .into_iter()
@@ -357,15 +338,18 @@ impl<'v> Models<'v> {
                 // A group that loses its last rule lets everything out again.
                 let is_emptied = list(new).is_empty() && !list(old).is_empty();
                 let everything: Value = rules_of_new_group().into_iter().take(1).collect();
-                let mut found =
-                    rules(Change::LetIn, &before["SecurityGroupIngress"], &after["SecurityGroupIngress"]);
-                found.extend(rules(Change::LetOut, old, if is_emptied { &everything } else { new }));
+                let mut found = rules(
+                    RightChange::LetIn,
+                    &before["SecurityGroupIngress"],
+                    &after["SecurityGroupIngress"],
+                );
+                found.extend(rules(RightChange::LetOut, old, if is_emptied { &everything } else { new }));
                 found
             }
-            Some(Grant::Ingress) => rules(Change::LetIn, before, after),
-            Some(Grant::Egress) => rules(Change::LetOut, before, after),
+            Some(Grant::Ingress) => rules(RightChange::LetIn, before, after),
+            Some(Grant::Egress) => rules(RightChange::LetOut, before, after),
             Some(Grant::Statement(statement)) if !same(before, after) => {
-                vec![Widening::of(Change::Allow, &statement(after))]
+                vec![Widening::of(RightChange::Allow, &statement(after))]
             }
             _ => Vec::new(),
         }

@@ -3,6 +3,7 @@
 //! This compares texts. A principal, an action or a resource counts as covered only if it stood there literally, or under `*`.
 
 use indexmap::IndexSet;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::value::same;
@@ -46,18 +47,34 @@ pub(super) fn has_denials(model: &Value) -> bool {
     properties(model, model).into_iter().any(|property| in_property(model, property).iter().any(denies))
 }
 
-/// Returns an entry `{property, before}` for each statement that an update removes, and `{property, after}`
-/// for each that it adds.
-pub fn changed_statements(before: &Value, after: &Value) -> Vec<Value> {
-    let mut entries = Vec::new();
+/// A statement that an update removes or adds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StatementChange {
+    /// The property that has the policy.
+    pub property: String,
+    /// The statement, if it is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<Value>,
+    /// The statement, if it is added.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<Value>,
+}
+
+/// Returns the statements that an update removes, and those that it adds.
+pub fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
+    let lacks = |all: &[Value], statement: &Value| !all.iter().any(|other| same(other, statement));
+    let mut changes = Vec::new();
     for property in properties(before, after) {
-        let (old, new) = (in_property(before, property), in_property(after, property));
-        for (field, own, others) in [("before", &old, &new), ("after", &new, &old)] {
-            let only = own.iter().filter(|statement| !others.iter().any(|other| same(other, statement)));
-            entries.extend(only.map(|statement| json!({ "property": property, field: statement })));
-        }
+        let old = in_property(before, property);
+        let new = in_property(after, property);
+        let change = |before, after| StatementChange { property: property.to_owned(), before, after };
+        let removed = old.iter().filter(|statement| lacks(&new, statement));
+        changes.extend(removed.map(|statement| change(Some(statement.clone()), None)));
+        let added = new.iter().filter(|statement| lacks(&old, statement));
+        changes.extend(added.map(|statement| change(None, Some(statement.clone()))));
     }
-    entries
+    changes
 }
 
 /// Returns a statement with only the actions and resources for which other statements with the same effect do not say all that it

@@ -15,8 +15,7 @@ fn widenings(type_name: &str, before: &Value, after: &Value) -> Vec<String> {
     let words = |it: &Widening<'_>| {
         let what = it.what.get("Action").unwrap_or(&it.what).to_string();
         let holders = it.holders.iter().map(|holder| holder.name.to_string());
-        let words: Vec<String> =
-            [<&str>::from(it.change).to_owned(), what].into_iter().chain(holders).collect();
+        let words: Vec<String> = [json!(it.change).to_string(), what].into_iter().chain(holders).collect();
         words.join(" ").replace('"', "")
     };
     found.iter().map(words).collect()
@@ -180,12 +179,12 @@ proptest! {
     #[test]
     fn a_policy_shows_each_permission_that_somebody_gains((before, old) in any_policy(), (after, new) in any_policy()) {
         let models = Models { type_name: "AWS::IAM::Policy", before: &before, after: &after };
-        let shown: Vec<Value> = models.of_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|it| it.entry("P")).collect();
+        let shown: Vec<Right> = models.of_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|it| it.right("P")).collect();
         prop_assert_eq!(shown.is_empty(), new.is_subset(&old));
         for triple in new.difference(&old) {
-            let names_it = |entry: &Value| {
-                let statement = entry.get("gained").unwrap_or(&entry["what"]);
-                let lists = [&entry["who"], &statement["Action"], &statement["Resource"]];
+            let names_it = |right: &Right| {
+                let statement = right.new_part();
+                let lists = [&json!(right.who), &statement["Action"], &statement["Resource"]];
                 lists.iter().zip(triple).all(|(all, name)| list(all).contains(&&json!(name)))
             };
             prop_assert!(shown.iter().any(names_it), "{:?} {:?}", triple, shown);

@@ -1,58 +1,56 @@
-//! Says why plans have to be approved. All of it follows from their documents, so the service and the command agree.
+//! Says why plans have to be approved. All of it follows from their views, so the service and the command agree.
 
-use serde_json::Value;
+use indexmap::IndexSet;
 
-use super::{items, listed, name_of, word};
+use super::outsiders;
+use super::stack_view::{ReaderEffect, ResourceView, StackView};
+use super::words::listed;
 use crate::input::options::Approval;
 
 /// Returns the reason if the plans have changes of the kind that needs an approval.
-pub fn reason(plans: &[Value], approval: Approval) -> Option<String> {
-    let stacks = |has: fn(&Value) -> bool| {
-        plans.iter().filter(|plan| has(plan)).map(|plan| word(&plan["stack"])).collect()
-    };
-    let removes = |it: &Value| {
-        it["mayReplace"] == true || matches!(word(&it["operation"]), "delete" | "replace" | "retain")
-    };
+pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
     match approval {
         Approval::Never => None,
-        Approval::AnyChange => about("it changes", stacks(|plan| plan["changes"] == true)),
+        Approval::AnyChange => about("it changes", stacks(plans, |plan| plan.changes)),
         Approval::Broadening => {
-            about("it widens permissions in", stacks(|plan| !items(&plan["rights"]).is_empty()))
+            about("it widens permissions in", stacks(plans, |plan| !plan.rights.is_empty()))
         }
-        Approval::Destructive => about("it may remove or replace", resources(plans, removes)),
+        Approval::Destructive => about("it may remove or replace", resources(plans, ResourceView::removes)),
     }
 }
 
 /// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says.
-pub fn concerns(plans: &[Value], approval: Option<Approval>) -> Vec<String> {
+pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> {
     if approval == Some(Approval::Never) {
         return Vec::new();
     }
-    let stages =
-        plans.iter().filter(|plan| plan["changes"] == true).filter_map(|plan| plan["unnamedStage"].as_str());
-    let followers = plans.iter().filter(|plan| plan["follows"] == true);
-    let unprotected = plans.iter().filter(|plan| super::summary::ends_protection(plan));
-    let is_pruned = |plan: &&Value| items(&plan["settings"]).iter().any(|it| it["path"] == "Pruned");
+    let stages = plans.iter().filter(|plan| plan.changes).filter_map(|plan| plan.unnamed_stage.as_deref());
+    let readers = plans.iter().flat_map(|plan| &plan.readers);
+    let losers: Vec<String> =
+        readers.filter(|reader| reader.effect == ReaderEffect::Loses).map(outsiders::name_of).collect();
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
-        about("it may delete the data in", resources(plans, |it| it["losesData"] == true)),
-        about(
-            "it ends the termination protection of",
-            unprotected.map(|plan| word(&plan["stack"])).collect(),
-        ),
-        about("it destroys", plans.iter().filter(is_pruned).map(|plan| word(&plan["stack"])).collect()),
+        about("it may delete the data in", resources(plans, |resource| resource.loses_data)),
+        about("it may remove what these stacks read:", losers.iter().map(String::as_str).collect()),
+        about("it ends the termination protection of", stacks(plans, StackView::ends_protection)),
+        about("it destroys", stacks(plans, StackView::is_pruned)),
         about("it changes stages that you did not name:", stages.collect()),
-        about("it deploys consumers again:", followers.map(|plan| word(&plan["stack"])).collect()),
+        about("it deploys consumers again:", stacks(plans, |plan| plan.follows)),
     ];
     concerns.into_iter().flatten().collect()
 }
 
-fn resources(plans: &[Value], counts: fn(&Value) -> bool) -> Vec<&str> {
-    plans.iter().flat_map(|plan| items(&plan["resources"])).filter(|it| counts(it)).map(name_of).collect()
+fn stacks(plans: &[StackView], counts: fn(&StackView) -> bool) -> IndexSet<&str> {
+    plans.iter().filter(|plan| counts(plan)).map(|plan| plan.stack.as_str()).collect()
 }
 
-fn about(prefix: &str, names: Vec<&str>) -> Option<String> {
-    let names: Vec<&str> = indexmap::IndexSet::<&str>::from_iter(names).into_iter().collect();
+fn resources(plans: &[StackView], counts: fn(&ResourceView) -> bool) -> IndexSet<&str> {
+    let all = plans.iter().flat_map(|plan| &plan.resources);
+    all.filter(|resource| counts(resource)).map(ResourceView::name).collect()
+}
+
+fn about(prefix: &str, names: IndexSet<&str>) -> Option<String> {
+    let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| format!("{prefix} {}", listed(&names)))
 }
 
@@ -61,6 +59,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::plan::show::from_json;
 
     #[test]
     fn each_level_has_its_reasons() {
@@ -70,7 +69,8 @@ mod tests {
             json!({"stack": "Api", "changes": true, "resources": [table], "rights": [], "unnamedStage": "Dev"}),
             json!({"stack": "Web", "changes": true, "resources": [{"id": "Role", "operation": "update"}], "rights": [{}]}),
             json!({"stack": "Jobs", "changes": false, "unnamedStage": "Prod"}),
-        ];
+        ]
+        .map(|plan| from_json::<StackView>(&plan));
         let levels = [Approval::Never, Approval::AnyChange, Approval::Broadening, Approval::Destructive];
         assert_eq!(
             levels.map(|level| reason(&plans, level).unwrap_or_default()),

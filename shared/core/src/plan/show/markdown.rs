@@ -3,11 +3,10 @@
 
 use std::fmt::Write as _;
 
-use serde_json::Value;
-
+use super::stack_view::StackView;
 use super::summary::{summary, totals};
 use super::text::{Remarks, details, headline, security};
-use super::{items, title};
+use super::words::title;
 use crate::html::escaped;
 use crate::text::{clipped, one_line, several};
 
@@ -18,7 +17,7 @@ const LIMIT: usize = 64_000;
 const LONGEST_LINE: usize = 2000;
 
 /// Returns the comment for the plans of a run: the summary, and the details of each stack folded below it.
-pub fn markdown(plans: &[Value], remarks: Remarks<'_>) -> String {
+pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
     parts.extend(
         remarks.reasons(plans).map(|reason| format!("- **A deploy would be refused:** {}\n", code(reason))),
@@ -36,7 +35,7 @@ pub fn markdown(plans: &[Value], remarks: Remarks<'_>) -> String {
         parts.push(format!("- {}**{}:**\n", if row.is_warning { "⚠️ " } else { "" }, row.label));
         parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code(line))));
     }
-    let rights: usize = plans.iter().map(|plan| items(&plan["rights"]).len()).sum();
+    let rights: usize = plans.iter().map(|plan| plan.rights.len()).sum();
     if rights > 0 {
         parts.push(folded(&several(rights, "wider permission"), &security(plans)));
     }
@@ -109,21 +108,22 @@ fn backticks(text: &str, fewest: usize) -> String {
 mod tests {
     use proptest::prelude::*;
     use pulldown_cmark::{Event, Parser, Tag, TagEnd};
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::plan::show::from_json;
 
-    fn plan(stack: &str, text: &str, resources: usize) -> Value {
+    fn plan(stack: &str, text: &str, resources: usize) -> StackView {
         let property = json!({ "path": "Name", "before": "a", "after": text });
         let table = json!({ "id": "T", "path": text, "type": "AWS::DynamoDB::Table", "operation": "replace", "because": ["Name"],
             "losesData": true, "properties": [property] });
         let queue =
             json!({ "id": "Q", "type": "AWS::SQS::Queue", "operation": "update", "properties": [property] });
         let resources: Vec<&Value> = std::iter::repeat_n(&queue, resources).chain([&table]).collect();
-        json!({
+        from_json(&json!({
             "stack": stack, "region": "eu-west-1", "account": "123456789012", "changes": true, "resources": resources,
             "rights": [{ "id": "Role", "change": "attach", "what": text }],
-        })
+        }))
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_large_plan_keeps_its_summary_and_says_what_it_lacks() {
-        let plans: Vec<Value> =
+        let plans: Vec<StackView> =
             (0..100).map(|number| plan(&format!("S{number}"), &format!("Table{number}"), 100)).collect();
         let comment = markdown(&plans, Remarks::default());
         assert!(

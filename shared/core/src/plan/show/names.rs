@@ -1,4 +1,4 @@
-//! Puts construct paths into the documents of plans, because people know constructs and not logical ids.
+//! Puts construct paths into the views of plans, because people know constructs and not logical ids.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 use regex_lite::{Captures, Regex};
 use serde_json::{Value, json};
 
-use super::{Around, items, right, word};
+use super::build::Around;
+use super::stack_view::StackView;
 use crate::assembly::automatic_output;
 use crate::name::RecordKey;
 use crate::references::imported::later_value;
@@ -14,9 +15,6 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::state::Record;
 use crate::state::tree::{key_of, parts};
-
-/// The fields of a document in which values may be unknown.
-const WITH_VALUES: [&str; 4] = ["resources", "rights", "outputs", "exports"];
 
 /// What stands for a value of a resource that is not known yet, up to the logical id.
 static OF_RESOURCE: LazyLock<Option<Regex>> =
@@ -50,6 +48,18 @@ impl KnownResources {
         self.0.get(name)?.as_deref()
     }
 
+    /// Returns the holders of a policy with the known construct paths in the place of their names, or none if no path is known.
+    fn paths_of_holders(&self, holders: &[Value]) -> Vec<Value> {
+        let path_of = |holder: &Value| self.path(holder.as_str()?);
+        if holders.iter().all(|holder| path_of(holder).is_none()) {
+            return Vec::new();
+        }
+        holders
+            .iter()
+            .map(|holder| path_of(holder).map_or_else(|| holder.clone(), |path| json!(path)))
+            .collect()
+    }
+
     /// Replaces the ARN of a resource at the beginning of a text, such as that of a table in the ARN of its indexes.
     fn named(&self, text: &str) -> Option<String> {
         let ends = std::iter::once(text.len()).chain(text.rmatch_indices(['/', ':']).map(|(at, _)| at));
@@ -59,77 +69,62 @@ impl KnownResources {
     }
 }
 
-/// Adds the construct paths of a stack to its document.
-pub(super) fn add(document: &mut Value, Around { paths, known, .. }: &Around) {
-    for entry in entries(document, &["resources", "rights"]) {
-        if let Some(path) = paths.get(word(&entry["id"])) {
-            entry["path"] = json!(path);
-        }
-        for (field, named) in [("who", "whoPaths"), ("on", "onPaths")] {
-            let path_of = |name: &Value| known.path(word(name));
-            if items(&entry[field]).iter().any(|name| path_of(name).is_some()) {
-                let names = items(&entry[field])
-                    .iter()
-                    .map(|name| path_of(name).map_or_else(|| name.clone(), |it| json!(it)));
-                entry[named] = names.collect();
-            }
-        }
+/// Adds the construct paths of a stack to its view.
+pub(super) fn add(view: &mut StackView, around: &Around) {
+    let Around { paths, known, .. } = around;
+    for resource in &mut view.resources {
+        resource.path = paths.get(&resource.id).cloned();
     }
-    for entry in entries(document, &["rights"]) {
-        let mut gained = right::gained(entry).clone();
+    for right in &mut view.rights {
+        right.path = paths.get(&right.id).cloned();
+        right.who_paths = known.paths_of_holders(&right.who);
+        right.on_paths = known.paths_of_holders(&right.on);
+        let mut gained = right.new_part().clone();
         each_text(vec![&mut gained], &|text| known.named(text));
-        if gained != entry["what"] {
-            entry["gained"] = gained;
+        if gained != right.what {
+            right.gained = Some(gained);
         }
     }
-    for entry in entries(document, &["outputs", "exports"]) {
-        if let Some(words) = automatic_output::in_words(word(&entry["name"]), paths) {
-            entry["holds"] = json!(words);
-        }
+    for output in view.outputs.iter_mut().chain(view.exports.iter_mut().map(|export| &mut export.output)) {
+        output.holds = automatic_output::in_words(&output.name, paths);
     }
-    replace_unknown(document, OF_RESOURCE.as_ref(), &|found| {
+    replace_unknown(view, OF_RESOURCE.as_ref(), &|found| {
         format!("{}{}", &found[1], paths.get(&found[2]).map_or(&found[2], String::as_str))
     });
 }
 
-/// Says in the documents of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.
-pub fn name_imports(documents: &mut [Value]) {
+/// Says in the views of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.
+pub fn name_imports(views: &mut [StackView]) {
     let mut published = BTreeMap::<String, String>::new();
-    for document in documents {
-        replace_unknown(document, OF_STACK.as_ref(), &|found| {
+    for view in views {
+        replace_unknown(view, OF_STACK.as_ref(), &|found| {
             published.get(&found[1]).cloned().unwrap_or_else(|| found[0].to_owned())
         });
-        let Ok(root) = RecordKey::parse(word(&document["stack"]), word(&document["region"])) else {
+        let Ok(root) = RecordKey::parse(&view.stack, &view.region) else {
             continue;
         };
-        for entry in items(&document["outputs"]).iter().chain(items(&document["exports"])) {
-            let (path, name) = parts(word(&entry["name"]));
-            if let Some(value) = entry["after"].as_str() {
-                published.insert(later_value(&key_of(&root, path), name), value.to_owned());
+        for output in view.published() {
+            let (path, name) = parts(&output.name);
+            if let Some(Value::String(value)) = &output.after {
+                published.insert(later_value(&key_of(&root, path), name), value.clone());
             }
         }
     }
 }
 
-fn entries<'d>(document: &'d mut Value, fields: &'d [&str]) -> impl Iterator<Item = &'d mut Value> {
-    let lists =
-        document.as_object_mut().into_iter().flatten().filter(|(field, _)| fields.contains(&field.as_str()));
-    lists.filter_map(|(_, list)| list.as_array_mut()).flatten()
-}
-
 fn replace_unknown(
-    document: &mut Value,
+    view: &mut StackView,
     pattern: Option<&Regex>,
     replacement: &dyn Fn(&Captures<'_>) -> String,
 ) {
     let Some(pattern) = pattern else { return };
     let replaced =
         |text: &str| text.contains('`').then(|| pattern.replace_all(text, replacement).into_owned());
-    each_text(entries(document, &WITH_VALUES).collect(), &replaced);
+    each_text(view.values_mut(), &replaced);
 }
 
 /// Replaces the texts in some values for which a function returns another one.
-fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> Option<String>) {
+pub(super) fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> Option<String>) {
     while let Some(value) = values.pop() {
         match value {
             Value::String(text) => {
@@ -146,8 +141,8 @@ fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> Option<Stri
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
+    use crate::plan::show::{from_json, right};
 
     #[test]
     fn an_arn_on_record_is_called_by_its_construct() {
@@ -166,23 +161,21 @@ mod tests {
             ..Around::default()
         };
         let export = "Data:ExportsOutputFnGetAttFiles8E6940B8Arn0B2E8F1C";
-        let mut data = json!({
+        let mut data: StackView = from_json(&json!({
             "stack": "Data", "region": "eu-west-1",
             "exports": [{ "name": export, "after": "(known after `Files8E6940B8.Arn`)" }],
-        });
+        }));
         add(&mut data, &around("Files8E6940B8", "Dev/Data/Files"));
         let imported =
             format!("({})/*", later_value(&RecordKey::parse("Data", "eu-west-1").unwrap(), export));
         let what = json!({ "Action": "s3:*", "Resource": imported });
-        let mut api =
-            json!({ "rights": [{ "id": "Policy", "change": "allow", "who": ["api-role-1"], "what": what }] });
-        add(&mut api, &around("Role1ABCC5F0", "Dev/Api/Role"));
-        let mut documents = [data, api];
-        name_imports(&mut documents);
-        assert_eq!(documents[0]["exports"][0]["holds"], "the ARN of Dev/Data/Files");
-        assert_eq!(
-            right::in_words(&documents[1]["rights"][0]),
-            "+ Dev/Api/Role may s3:* on Dev/Data/Files.Arn/*"
+        let mut api: StackView = from_json(
+            &json!({ "rights": [{ "id": "Policy", "change": "allow", "who": ["api-role-1"], "what": what }] }),
         );
+        add(&mut api, &around("Role1ABCC5F0", "Dev/Api/Role"));
+        let mut views = [data, api];
+        name_imports(&mut views);
+        assert_eq!(views[0].exports[0].output.holds.as_deref(), Some("the ARN of Dev/Data/Files"));
+        assert_eq!(right::in_words(&views[1].rights[0]), "+ Dev/Api/Role may s3:* on Dev/Data/Files.Arn/*");
     }
 }

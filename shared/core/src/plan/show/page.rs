@@ -1,16 +1,21 @@
-//! Writes plans as a page for browsers. It is made from their documents alone.
+//! Writes plans as a page for browsers. It is made from their views alone.
 
 use std::fmt::Write as _;
 
 use serde_json::Value;
 
+use super::differences::Difference;
+use super::right;
+use super::stack_view::{OutputView, StackView};
 use super::summary::{summary, totals};
 use super::text::{Remarks, headline, warnings};
 use super::values::{shortened, written};
-use super::{
-    automatic_export_in_words, items, moves_in_words, name_of, other_properties, repeats_export, right, title,
+use super::words::{
+    automatic_export_in_words, automatic_output_in_words, moves_in_words, other_properties, repeats_export,
+    risk, title,
 };
 use crate::html::{escaped, fill};
+use crate::plan::Operation;
 
 /// The number of properties of a new resource that are shown at once. The others unfold.
 const SHOWN: usize = 3;
@@ -18,9 +23,9 @@ const SHOWN: usize = 3;
 const LONG: usize = 160;
 
 /// Returns the page for the plans of a run, in their order.
-pub fn page(plans: &[Value], remarks: Remarks<'_>) -> String {
-    let (changing, same): (Vec<&Value>, Vec<&Value>) =
-        plans.iter().partition(|plan| plan["changes"] == true || warnings(plan).next().is_some());
+pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let (changing, same): (Vec<&StackView>, Vec<&StackView>) =
+        plans.iter().partition(|plan| plan.changes || !warnings(plan).is_empty());
     let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans)).collect();
     if !same.is_empty() {
         let titles: Vec<String> = same.into_iter().map(|plan| title(plan, plans)).collect();
@@ -37,11 +42,7 @@ pub fn page(plans: &[Value], remarks: Remarks<'_>) -> String {
     fill(include_str!("page.html"), &parts)
 }
 
-fn word(value: &Value) -> String {
-    escaped(value.as_str().unwrap_or_default())
-}
-
-fn rows(plans: &[Value], remarks: Remarks<'_>) -> String {
+fn rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let row = |label: &str, lines: &[String], is_warning: bool| {
         let class = if is_warning { "warning" } else { "fact" };
         // Permissions are long, and hard to read in bold print.
@@ -65,11 +66,11 @@ fn rows(plans: &[Value], remarks: Remarks<'_>) -> String {
     [row("refused", &reasons, true), of_kind(false), row("plan", &id, false), of_kind(true)].concat()
 }
 
-fn rights(plans: &[Value]) -> String {
+fn rights(plans: &[StackView]) -> String {
     let mut out = String::new();
-    for plan in plans.iter().filter(|plan| !items(&plan["rights"]).is_empty()) {
+    for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
         let _ = writeln!(out, "<h3>{}</h3>\n<ul>", escaped(&title(plan, plans)));
-        for right in items(&plan["rights"]) {
+        for right in &plan.rights {
             let _ = writeln!(out, "<li>{}</li>", escaped(&right::in_words(right)));
         }
         out.push_str("</ul>\n");
@@ -81,7 +82,7 @@ fn rights(plans: &[Value]) -> String {
     }
 }
 
-fn stack(plan: &Value, all: &[Value]) -> String {
+fn stack(plan: &StackView, all: &[StackView]) -> String {
     let totals = totals(std::slice::from_ref(plan));
     let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
     for warning in warnings(plan) {
@@ -91,34 +92,36 @@ fn stack(plan: &Value, all: &[Value]) -> String {
     let mut row = |kind: &str, name: &str, details: &str| {
         let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
     };
-    for resource in items(&plan["resources"]) {
-        let operation = word(&resource["operation"]);
-        let name = format!("{}<small>{}</small>", escaped(name_of(resource)), word(&resource["type"]));
-        let mut details: String = super::risk(resource)
+    for resource in &plan.resources {
+        let name = format!("{}<small>{}</small>", escaped(resource.name()), escaped(&resource.type_name));
+        let mut details: String = risk(resource)
             .map(|risk| ["<strong class=\"bad\">", risk, "</strong>"].concat())
             .unwrap_or_default();
-        let because: Vec<String> = items(&resource["because"]).iter().map(word).collect();
+        let because = resource.because.as_deref().unwrap_or_default();
         if !because.is_empty() {
-            let _ = write!(details, "<div>new, because of {}</div>", because.join(", "));
+            let _ = write!(details, "<div>new, because of {}</div>", escaped(&because.join(", ")));
         }
-        for statement in items(&resource["statements"]) {
+        for statement in &resource.statements {
             let _ = write!(details, "<div>{}</div>", escaped(&right::statement_in_words(statement)));
         }
-        let changed: Vec<&Value> =
-            items(&resource["policies"]).iter().chain(other_properties(resource)).collect();
-        details.push_str(&properties(&changed, if operation == "create" { SHOWN } else { usize::MAX }));
-        row(&operation, &name, &details);
+        let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
+        let most = if resource.is(Operation::Create) { SHOWN } else { usize::MAX };
+        details.push_str(&properties(&changed, most));
+        row(&escaped(resource.operation_name()), &name, &details);
     }
-    for entry in items(&plan["settings"]) {
-        row("setting", &word(&entry["path"]), &change(entry));
+    for setting in &plan.settings {
+        row("setting", &escaped(&setting.path), &change(setting.before.as_ref(), setting.after.as_ref()));
     }
-    for (field, kind) in [("outputs", "output"), ("exports", "export")] {
-        for entry in items(&plan[field]).iter().filter(|it| kind == "export" || !repeats_export(it)) {
-            match automatic_export_in_words(entry) {
-                Some(words) => row(kind, &word(&entry["holds"]), &escaped(&words)),
-                None => row(kind, &word(&entry["name"]), &change(entry)),
-            }
-        }
+    let mut published = |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words)
+    {
+        (Some(holds), Some(words)) => row(kind, &escaped(holds), &escaped(&words)),
+        _ => row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref())),
+    };
+    for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
+        published("output", output, automatic_output_in_words(output));
+    }
+    for export in &plan.exports {
+        published("export", &export.output, automatic_export_in_words(export));
     }
     out.push_str("</table>\n");
     for moved in moves_in_words(plan) {
@@ -127,8 +130,11 @@ fn stack(plan: &Value, all: &[Value]) -> String {
     out
 }
 
-fn properties(all: &[&Value], most: usize) -> String {
-    let line = |entry: &&Value| format!("<div>{}: {}</div>", word(&entry["path"]), change(entry));
+fn properties(all: &[&Difference], most: usize) -> String {
+    let line = |property: &&Difference| {
+        let change = change(property.before.as_ref(), property.after.as_ref());
+        format!("<div>{}: {change}</div>", escaped(&property.path))
+    };
     let (first, more) = all.split_at(all.len().min(most));
     let mut out: String = first.iter().map(line).collect();
     if !more.is_empty() {
@@ -139,9 +145,9 @@ fn properties(all: &[&Value], most: usize) -> String {
 }
 
 /// Writes a value before and after the deploy.
-fn change(entry: &Value) -> String {
+fn change(before: Option<&Value>, after: Option<&Value>) -> String {
     let code = |text: &str| format!("<code>{}</code>", escaped(text));
-    match (entry.get("before").map(written), entry.get("after").map(written)) {
+    match (before.map(written), after.map(written)) {
         (Some(before), Some(after)) if before.len().max(after.len()) > LONG => {
             shortened(&before, &after).map(|text| code(&text)).join(" → ")
         }
@@ -156,6 +162,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::plan::show::from_json;
 
     #[test]
     fn a_page_has_the_summary_first_and_no_markup_of_the_app() {
@@ -169,7 +176,10 @@ mod tests {
         });
         let same =
             json!({ "stack": "Same", "region": "eu-west-1", "account": "123456789012", "changes": false });
-        let shown = page(&[plan, same], Remarks { plan_id: Some("4f1c"), ..Remarks::default() });
+        let shown = page(
+            &[from_json(&plan), from_json(&same)],
+            Remarks { plan_id: Some("4f1c"), ..Remarks::default() },
+        );
         let (summary, _) = shown.split_once("</dl>").unwrap();
         for part in
             ["123456789012", "4f1c", "1 to replace, 3 unchanged", "its data is lost", "gets the policy arn:p"]

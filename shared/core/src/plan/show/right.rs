@@ -2,30 +2,33 @@
 
 use serde_json::Value;
 
-use super::{name_of, word};
+use crate::plan::rights::{Right, RightChange, StatementChange};
 
 const EVERYBODY: &str = "everybody";
 
-/// Describes an entry of the field `rights` of a plan's document.
-pub(super) fn in_words(right: &Value) -> String {
-    let (content, name) = (gained(right), name_of(right));
+/// Describes a permission that a plan widens.
+pub(super) fn in_words(right: &Right) -> String {
+    let content = right.new_part();
+    let name = right.name();
     let who = || {
-        let given = texts(right.get("whoPaths").unwrap_or(&right["who"]));
+        let given = named(&right.who, &right.who_paths);
         let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
         if who.is_empty() { name.to_owned() } else { who.join(", ") }
     };
     let what = || format!("{}{}", statement(content), holders(right));
-    match word(&right["change"]) {
-        "allow" if content.is_string() => format!("+ {} gets the statement {}", who(), text(content)),
-        "allow" => format!("+ {} may {}", who(), what()),
-        "noLongerDeny" => format!("- {} is no longer denied {}", who(), what()),
-        "attach" => format!("+ {name} gets the policy {}", text(content)),
-        "detach" => format!("- {name} loses the restrictions of {}", text(content)),
-        "unbind" => format!("- {name} loses the permissions boundary {}", text(content)),
-        "useRole" => format!("+ {name} uses the role {}", text(content)),
-        "letIn" => format!("+ {name} lets in {} from {}", traffic(content), peer(content)),
-        "letOut" => format!("+ {name} lets out {} to {}", traffic(content), peer(content)),
-        _ => {
+    match right.change {
+        RightChange::Allow if content.is_string() => {
+            format!("+ {} gets the statement {}", who(), text(content))
+        }
+        RightChange::Allow => format!("+ {} may {}", who(), what()),
+        RightChange::NoLongerDeny => format!("- {} is no longer denied {}", who(), what()),
+        RightChange::Attach => format!("+ {name} gets the policy {}", text(content)),
+        RightChange::Detach => format!("- {name} loses the restrictions of {}", text(content)),
+        RightChange::Unbind => format!("- {name} loses the permissions boundary {}", text(content)),
+        RightChange::UseRole => format!("+ {name} uses the role {}", text(content)),
+        RightChange::LetIn => format!("+ {name} lets in {} from {}", traffic(content), peer(content)),
+        RightChange::LetOut => format!("+ {name} lets out {} to {}", traffic(content), peer(content)),
+        RightChange::Grant => {
             let fields = content.as_object().into_iter().flatten();
             let fields: Vec<String> =
                 fields.map(|(name, it)| format!("{name} {}", texts(it).join(", "))).collect();
@@ -34,16 +37,19 @@ pub(super) fn in_words(right: &Value) -> String {
     }
 }
 
-pub(super) fn gained(right: &Value) -> &Value {
-    right.get("gained").unwrap_or(&right["what"])
+/// Names the holders of a policy by their construct paths, if any of these is known.
+fn named(names: &[Value], paths: &[Value]) -> Vec<String> {
+    let holders = if paths.is_empty() { names } else { paths };
+    holders.iter().map(text).collect()
 }
 
 /// Names the resources that have a resource policy, unless its statement does so.
-fn holders(right: &Value) -> String {
-    let (content, resources) = (gained(right), texts(&gained(right)["Resource"]).join(" "));
-    let mut holders = texts(right.get("onPaths").unwrap_or(&right["on"]));
+fn holders(right: &Right) -> String {
+    let content = right.new_part();
+    let resources = texts(&content["Resource"]).join(" ");
+    let mut holders = named(&right.on, &right.on_paths);
     if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
-        holders.push(name_of(right).to_owned());
+        holders.push(right.name().to_owned());
     }
     let is_named = |holder: &String| resources.contains(holder.as_str());
     match resources.as_str() {
@@ -54,29 +60,40 @@ fn holders(right: &Value) -> String {
 }
 
 /// Says how much a permission opens: 0 for the broadest ones.
-pub(super) fn rank(right: &Value) -> u8 {
-    let content = gained(right);
+pub(super) fn rank(right: &Right) -> u8 {
+    let content = right.new_part();
     let actions = texts(&content["Action"]);
     let is_public = principals(&content["Principal"]).iter().any(|it| it == EVERYBODY)
         && content.get("Condition").is_none();
-    match word(&right["change"]) {
-        "allow" if is_public || actions.iter().any(|it| it == "*") || content.get("NotAction").is_some() => 0,
-        "attach" if ["Admin", "PowerUser", "FullAccess"].iter().any(|it| text(content).contains(it)) => 0,
-        "letIn" if peer(content).ends_with("/0") => 0,
+    match right.change {
+        RightChange::Allow
+            if is_public || actions.iter().any(|it| it == "*") || content.get("NotAction").is_some() =>
+        {
+            0
+        }
+        RightChange::Attach
+            if ["Admin", "PowerUser", "FullAccess"].iter().any(|it| text(content).contains(it)) =>
+        {
+            0
+        }
+        RightChange::LetIn if peer(content).ends_with("/0") => 0,
 
-        "allow" if actions.iter().any(|it| it.ends_with(":*")) => 1,
-        "noLongerDeny" | "detach" | "unbind" | "grant" => 1,
+        RightChange::Allow if actions.iter().any(|it| it.ends_with(":*")) => 1,
+        RightChange::NoLongerDeny | RightChange::Detach | RightChange::Unbind | RightChange::Grant => 1,
         // Almost every function has these.
-        "allow" if content["Principal"].get("Service").is_some() => 3,
-        "attach" if text(content).contains("/service-role/") => 3,
-        "letOut" => 3,
+        RightChange::Allow if content["Principal"].get("Service").is_some() => 3,
+        RightChange::Attach if text(content).contains("/service-role/") => 3,
+        RightChange::LetOut => 3,
         _ => 2,
     }
 }
 
-/// Describes an entry of the field `statements` of a resource.
-pub(super) fn statement_in_words(entry: &Value) -> String {
-    let (sign, content) = entry.get("after").map_or(('-', &entry["before"]), |after| ('+', after));
+/// Describes a statement that an update adds or removes.
+pub(super) fn statement_in_words(change: &StatementChange) -> String {
+    let (sign, content) = match &change.after {
+        Some(after) => ('+', after),
+        None => ('-', change.before.as_ref().unwrap_or(&Value::Null)),
+    };
     let mut words = vec![sign.to_string(), text(&content["Effect"])];
     for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
         words.extend(content.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
@@ -163,6 +180,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::plan::show::from_json;
 
     #[test]
     fn a_right_is_a_sentence() {
@@ -206,7 +224,7 @@ mod tests {
             ),
         ];
         for (right, expected) in table {
-            assert_eq!(in_words(&right), expected);
+            assert_eq!(in_words(&from_json(&right)), expected);
         }
     }
 }

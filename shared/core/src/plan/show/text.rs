@@ -3,37 +3,61 @@
 
 use serde_json::Value;
 
+use super::differences::Difference;
+use super::outsiders::{dependents_in_words, readers_in_words};
+use super::right;
+use super::stack_view::{ExportChange, ExportView, OutputView, ResourceView, StackView};
 use super::summary::{PERMISSIONS, summary, totals};
 use super::values::{shortened, written};
-use super::{
-    automatic_export_in_words, items, listed, moves_in_words, name_of, other_properties, repeats_export,
-    right, title, word,
+use super::words::{
+    automatic_export_in_words, automatic_output_in_words, listed, moves_in_words, other_properties,
+    repeats_export, risk, title,
 };
+use crate::plan::Operation;
 use crate::text::{WIDTH, between_words, clipped, one_line, several};
 
 /// How many properties of a new resource are shown, unless all are asked for.
 const SHOWN: usize = 8;
 
 /// Returns the character at the beginning of a resource's line.
-fn sign(operation: &str) -> char {
+fn sign(operation: Option<Operation>) -> char {
     match operation {
-        "create" => '+',
-        "adopt" => '*',
-        "update" => '~',
-        "replace" => '±',
-        "delete" => '-',
-        "retain" => '=',
-        "note" => '·',
-        _ => '?',
+        Some(Operation::Create) => '+',
+        Some(Operation::Adopt) => '*',
+        Some(Operation::Update) => '~',
+        Some(Operation::Replace) => '±',
+        Some(Operation::Delete) => '-',
+        Some(Operation::Retain) => '=',
+        Some(Operation::Note) => '·',
+        Some(Operation::Check) | None => '?',
     }
 }
 
-/// Returns the character at the beginning of the line of a property or an output.
-fn sign_of_change(entry: &Value) -> char {
-    match (entry.get("before"), entry.get("after")) {
-        (None, _) => '+',
-        (_, None) => '-',
-        _ => '~',
+/// The line of a property, a setting, an output or an export.
+#[derive(Clone, Copy)]
+struct ValueLine<'v> {
+    sign: char,
+    name: &'v str,
+    before: Option<&'v Value>,
+    after: Option<&'v Value>,
+}
+
+impl<'v> ValueLine<'v> {
+    fn new(name: &'v str, before: Option<&'v Value>, after: Option<&'v Value>) -> Self {
+        let sign = match (before, after) {
+            (None, _) => '+',
+            (_, None) => '-',
+            _ => '~',
+        };
+        Self { sign, name, before, after }
+    }
+
+    fn of_difference(difference: &'v Difference) -> Self {
+        Self::new(&difference.path, difference.before.as_ref(), difference.after.as_ref())
+    }
+
+    fn of_output(output: &'v OutputView) -> Self {
+        Self::new(&output.name, output.before.as_ref(), output.after.as_ref())
     }
 }
 
@@ -52,14 +76,14 @@ pub struct Remarks<'a> {
 
 impl Remarks<'_> {
     /// Returns the warnings that are not in the plan of a stack.
-    pub(super) fn of_run<'p>(&'p self, plans: &'p [Value]) -> impl Iterator<Item = &'p String> {
-        let of_stacks = || plans.iter().flat_map(|plan| items(&plan["warnings"]));
+    pub(super) fn of_run<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p String> {
+        let of_stacks = || plans.iter().flat_map(|plan| &plan.warnings);
         self.warnings.iter().filter(move |warning| of_stacks().all(|shown| shown != *warning))
     }
 
     /// Returns the warnings that say why a deploy would be refused.
-    pub(super) fn reasons<'p>(&'p self, plans: &'p [Value]) -> impl Iterator<Item = &'p str> {
-        let of_stacks = plans.iter().flat_map(|plan| items(&plan["warnings"])).map(word);
+    pub(super) fn reasons<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p str> {
+        let of_stacks = plans.iter().flat_map(|plan| &plan.warnings).map(String::as_str);
         of_stacks.chain(self.of_run(plans).map(String::as_str)).filter_map(|it| it.strip_prefix(REFUSED))
     }
 }
@@ -67,20 +91,20 @@ impl Remarks<'_> {
 /// How a warning begins that says why a deploy would be refused.
 pub const REFUSED: &str = "a deploy would be refused: ";
 
-/// Writes the plans of a run, in their order. `plans` are their documents.
-pub fn text(plans: &[Value]) -> String {
+/// Writes the plans of a run, in their order.
+pub fn text(plans: &[StackView]) -> String {
     report(plans, Remarks::default())
 }
 
 /// Writes only the permissions that the plans widen.
-pub fn security(plans: &[Value]) -> String {
+pub fn security(plans: &[StackView]) -> String {
     let mut out = String::new();
-    for plan in plans.iter().filter(|plan| !items(&plan["rights"]).is_empty()) {
+    for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
         wrapped(&mut out, 0, &format!("{} widens permissions:", title(plan, plans)));
         let mut resource = "";
-        for right in items(&plan["rights"]) {
-            if name_of(right) != resource {
-                resource = name_of(right);
+        for right in &plan.rights {
+            if right.name() != resource {
+                resource = right.name();
                 wrapped(&mut out, 2, resource);
             }
             wrapped(&mut out, 4, &right::in_words(right));
@@ -91,13 +115,13 @@ pub fn security(plans: &[Value]) -> String {
 }
 
 /// Writes the plans of a run, and the remarks and the summary below them.
-pub fn report(plans: &[Value], remarks: Remarks<'_>) -> String {
+pub fn report(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let mut out = String::new();
     for plan in plans {
         wrapped(&mut out, 0, &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))));
         out.extend([details(plan, remarks.verbose).as_str(), "\n"]);
     }
-    if plans.iter().map(|plan| items(&plan["rights"]).len()).sum::<usize>() > PERMISSIONS {
+    if plans.iter().map(|plan| plan.rights.len()).sum::<usize>() > PERMISSIONS {
         out.push_str(&security(plans));
     }
     for notice in remarks.notices {
@@ -136,8 +160,8 @@ pub fn report(plans: &[Value], remarks: Remarks<'_>) -> String {
 }
 
 /// Says how many stacks change.
-pub(super) fn headline(plans: &[Value]) -> String {
-    match (plans.iter().filter(|plan| plan["changes"] == true).count(), plans.len()) {
+pub(super) fn headline(plans: &[StackView]) -> String {
+    match (plans.iter().filter(|plan| plan.changes).count(), plans.len()) {
         (0, 0) => "No stack is planned.".to_owned(),
         (0, 1) => "Nothing to change.".to_owned(),
         (0, all) => format!("Nothing to change in {all} stacks."),
@@ -147,46 +171,37 @@ pub(super) fn headline(plans: &[Value]) -> String {
 }
 
 /// Writes all that the plan of a stack changes.
-pub(super) fn details(plan: &Value, verbose: bool) -> String {
+pub(super) fn details(plan: &StackView, verbose: bool) -> String {
     let out = &mut String::new();
-    let (resources, mut nested) = (items(&plan["resources"]), "");
-    for resource in resources {
-        let path = word(&resource["nested"]);
-        if path != nested {
-            nested = path;
-            let stack = resources.iter().find(|it| it["id"] == path).map_or(path, name_of);
-            wrapped(
-                out,
-                2,
-                &if path.is_empty() {
-                    "in the stack itself".to_owned()
-                } else {
-                    format!("in nested stack {stack}")
-                },
-            );
+    let mut nested = "";
+    for resource in &plan.resources {
+        if resource.nested != nested {
+            nested = &resource.nested;
+            if nested.is_empty() {
+                wrapped(out, 2, "in the stack itself");
+            } else {
+                wrapped(out, 2, &format!("in nested stack {}", name_of(plan, nested)));
+            }
         }
-        one(out, resource, if path.is_empty() { 2 } else { 4 }, verbose);
+        one(out, resource, if nested.is_empty() { 2 } else { 4 }, verbose);
     }
     for moved in moves_in_words(plan) {
         wrapped(out, 2, &moved);
     }
-    section(out, "settings", items(&plan["settings"]).iter(), |out, entry| {
-        value(out, 4, sign_of_change(entry), word(&entry["path"]), entry);
+    section(out, "settings", plan.settings.iter(), |out, setting| {
+        value(out, 4, ValueLine::of_difference(setting));
     });
-    let outputs = items(&plan["outputs"]).iter().filter(|it| verbose || !repeats_export(it));
-    section(out, "outputs", outputs, |out, entry| match automatic_export_in_words(entry) {
+    let outputs = plan.outputs.iter().filter(|output| verbose || !repeats_export(output));
+    section(out, "outputs", outputs, |out, output| match automatic_output_in_words(output) {
         Some(words) if !verbose => wrapped(out, 4, &words),
-        _ => value(out, 4, sign_of_change(entry), word(&entry["name"]), entry),
+        _ => value(out, 4, ValueLine::of_output(output)),
     });
-    section(out, "exports", items(&plan["exports"]).iter(), |out, entry| {
-        match automatic_export_in_words(entry) {
-            Some(words) if !verbose => wrapped(out, 4, &words),
-            _ => export(out, entry, resources),
-        }
+    section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
+        Some(words) if !verbose => wrapped(out, 4, &words),
+        _ => export(out, entry, plan),
     });
-    if let Some(assets) = plan["assets"].as_u64().filter(|assets| *assets > 0 && plan["changes"] == true) {
-        let noun = if assets == 1 { "asset" } else { "assets" };
-        wrapped(out, 2, &format!("{assets} {noun} to publish, unless already published"));
+    if plan.assets > 0 && plan.changes {
+        wrapped(out, 2, &format!("{} to publish, unless already published", several(plan.assets, "asset")));
     }
     for warning in warnings(plan) {
         wrapped(out, 2, &format!("! {warning}"));
@@ -195,62 +210,75 @@ pub(super) fn details(plan: &Value, verbose: bool) -> String {
 }
 
 /// Returns the warnings about a stack.
-pub(super) fn warnings(plan: &Value) -> impl Iterator<Item = String> {
-    let stage = plan["unnamedStage"].as_str().filter(|_| plan["changes"] == true);
-    let stage = stage.map(|stage| format!("it is in the stage {stage}, which was not named"));
-    let follows = (plan["follows"] == true)
-        .then(|| "it is redeployed with its last template to update its imports".to_owned());
-    stage.into_iter().chain(follows).chain(items(&plan["warnings"]).iter().map(|it| word(it).to_owned()))
+pub(super) fn warnings(plan: &StackView) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if plan.changes
+        && let Some(stage) = &plan.unnamed_stage
+    {
+        warnings.push(format!("it is in the stage {stage}, which was not named"));
+    }
+    if plan.follows {
+        warnings.push("it is redeployed with its last template to update its imports".to_owned());
+    }
+    warnings.extend(readers_in_words(plan));
+    warnings.extend(dependents_in_words(plan));
+    warnings.extend(plan.warnings.iter().cloned());
+    warnings
 }
 
-fn export(out: &mut String, entry: &Value, resources: &[Value]) {
-    let change = match word(&entry["change"]) {
-        "add" => '+',
-        "change" => '~',
-        _ => '-',
+/// Returns the construct path of the resource with an id, or else that id.
+fn name_of<'p>(plan: &'p StackView, id: &'p str) -> &'p str {
+    plan.resources.iter().find(|resource| resource.id == id).map_or(id, ResourceView::name)
+}
+
+fn export(out: &mut String, export: &ExportView, plan: &StackView) {
+    let sign = match export.change {
+        ExportChange::Add => '+',
+        ExportChange::Change => '~',
+        ExportChange::Withdraw => '-',
     };
-    value(out, 4, change, word(&entry["name"]), entry);
-    if let Some(id) = entry["because"].as_str() {
-        let name = resources.iter().find(|it| it["id"] == id).map_or(id, name_of);
-        wrapped(out, 8, &format!("its value refers to {name}, which is deleted or replaced"));
+    value(out, 4, ValueLine { sign, ..ValueLine::of_output(&export.output) });
+    if let Some(id) = &export.because {
+        wrapped(out, 8, &format!("its value refers to {}, which is deleted or replaced", name_of(plan, id)));
     }
-    let consumers: Vec<&str> = items(&entry["consumers"]).iter().map(word).collect();
-    if !consumers.is_empty() {
-        wrapped(out, 8, &format!("imported by {}", listed(&consumers)));
+    if !export.consumers.is_empty() {
+        wrapped(out, 8, &format!("imported by {}", listed(&export.consumers)));
     }
 }
 
-fn one(out: &mut String, resource: &Value, indent: usize, verbose: bool) {
-    let (operation, id) = (word(&resource["operation"]), word(&resource["id"]));
-    let name = resource["path"].as_str().or_else(|| id.rsplit('~').next()).unwrap_or(id);
-    let mut head = vec![format!("{} {name}", sign(operation)), word(&resource["type"]).to_owned()];
-    head.extend((verbose && resource.get("path").is_some()).then(|| id.to_owned()));
-    let because: Vec<&str> = items(&resource["because"]).iter().map(word).collect();
+fn one(out: &mut String, resource: &ResourceView, indent: usize, verbose: bool) {
+    let operation = resource.operation.get().copied();
+    let id = resource.id.as_str();
+    let name = resource.path.as_deref().or_else(|| id.rsplit('~').next()).unwrap_or(id);
+    let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
+    head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
+    let because = resource.because.as_deref().unwrap_or_default();
     match operation {
-        "replace" => head.push(format!("new, because of {}", listed(&because))),
-        "retain" => head.push("removed from the state, kept in AWS".to_owned()),
-        "note" => head.push("only the record changes".to_owned()),
-        "check" => head.push("may change if its dependencies do".to_owned()),
+        Some(Operation::Replace) => head.push(format!("new, because of {}", listed(because))),
+        Some(Operation::Retain) => head.push("removed from the state, kept in AWS".to_owned()),
+        Some(Operation::Note) => head.push("only the record changes".to_owned()),
+        Some(Operation::Check) => head.push("may change if its dependencies do".to_owned()),
         _ => {}
     }
-    head.extend((resource["repoints"] == true).then(|| "only its assets moved".to_owned()));
+    head.extend(resource.repoints.then(|| "only its assets moved".to_owned()));
     wrapped(out, indent, &head.join("  "));
     let indent = indent + 4;
-    if let Some(risk) = super::risk(resource) {
+    if let Some(risk) = risk(resource) {
         wrapped(out, indent, &format!("! {risk}"));
     }
-    for statement in items(&resource["statements"]) {
+    for statement in &resource.statements {
         wrapped(out, indent, &right::statement_in_words(statement));
     }
     let properties = other_properties(resource);
-    if operation != "create" || verbose {
-        for property in items(&resource["policies"]).iter().chain(properties) {
-            value(out, indent, sign_of_change(property), word(&property["path"]), property);
+    if !resource.is(Operation::Create) || verbose {
+        for property in resource.policies.iter().chain(properties) {
+            value(out, indent, ValueLine::of_difference(property));
         }
         return;
     }
     for property in properties.iter().take(SHOWN) {
-        let line = format!("{:indent$}+ {}: {}", "", word(&property["path"]), written(&property["after"]));
+        let after = written(property.after.as_ref().unwrap_or(&Value::Null));
+        let line = format!("{:indent$}+ {}: {after}", "", property.path);
         out.extend([&clipped(&one_line(&line), WIDTH), "\n"]);
     }
     if properties.len() > SHOWN {
@@ -259,8 +287,9 @@ fn one(out: &mut String, resource: &Value, indent: usize, verbose: bool) {
 }
 
 /// Writes `sign name: before → after`, on one line if it fits.
-fn value(out: &mut String, indent: usize, sign: char, name: &str, entry: &Value) {
-    let values: Vec<String> = match (entry.get("before").map(written), entry.get("after").map(written)) {
+fn value(out: &mut String, indent: usize, line: ValueLine<'_>) {
+    let ValueLine { sign, name, before, after } = line;
+    let values: Vec<String> = match (before.map(written), after.map(written)) {
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
         (Some(before), Some(after)) if indent + 4 + width(&before).max(width(&after)) > WIDTH => {
             shortened(&before, &after).into()
@@ -277,11 +306,11 @@ fn value(out: &mut String, indent: usize, sign: char, name: &str, entry: &Value)
     }
 }
 
-fn section<'p>(
+fn section<T>(
     out: &mut String,
     title: &str,
-    entries: impl Iterator<Item = &'p Value>,
-    show: impl Fn(&mut String, &Value),
+    entries: impl Iterator<Item = T>,
+    show: impl Fn(&mut String, T),
 ) {
     for (number, entry) in entries.enumerate() {
         if number == 0 {

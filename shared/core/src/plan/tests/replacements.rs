@@ -200,9 +200,21 @@ fn p32_the_plan_says_what_may_be_replaced() {
     let risky = plan(table("other", "a"));
     let ids: Vec<_> = risky.steps().filter(|step| step.may_replace).map(|step| step.id.as_str()).collect();
     assert_eq!(ids, ["Table", "Named"]);
-    let text = show::text(&[show::document(&risky, &show::Around::default())]);
+    let text = show::text(&[show::view(&risky, &show::Around::default())]);
     assert!(text.contains("may be replaced, data would be lost"), "{text}");
     assert!(plan(table("id", "b")).steps().all(|step| !step.may_replace));
+
+    // A replacement that will be refused loses nothing, and needs no approval.
+    let mut guarded = risky;
+    for step in &mut guarded.applies {
+        step.refuses_replacement = step.may_replace;
+    }
+    assert!(guarded.steps().all(|step| !step.removes() && !crate::plan::losses::loses_data(step)));
+    let views = [show::view(&guarded, &show::Around::default())];
+    assert_eq!(show::approval::reason(&views, crate::input::options::Approval::Destructive), None);
+    let document = json!(views).to_string();
+    assert!(document.contains("refusesReplacement") && !document.contains("losesData"), "{document}");
+    assert!(show::text(&views).contains("the update is tried"));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use serde_json::Value;
 use serde_with::VecSkipError;
 
 use crate::error::Cause;
+use crate::plan::show::StackView;
 use crate::run::steps::finish::{Outcome, StackResult};
 use crate::state::field::or_default;
 
@@ -17,10 +18,8 @@ pub struct ResultView {
     pub stacks: Vec<StackResult>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
-    /// Only in a dry run: the documents of [`crate::plan::show`].
-    #[serde_with(skip_apply)]
-    #[serde(default)]
-    pub shown: Vec<Value>,
+    /// Only in a dry run: the views of the plans. If one cannot be read, there are none, so that no part passes for the whole.
+    pub shown: Vec<StackView>,
     #[serde(rename = "answer")]
     pub output: OutputView,
     /// Only if the run was asked to publish assets and nothing else.
@@ -53,25 +52,6 @@ pub struct AssetCounts {
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct DestroyView {
     pub refusals: Vec<Cause>,
-}
-
-/// What a client needs of the document of a plan besides showing it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct PlanView {
-    pub stack: String,
-    pub region: String,
-    pub resources: Vec<ResourceView>,
-    pub offered_moves: Vec<Value>,
-    pub warnings: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-pub struct ResourceView {
-    pub id: String,
-    #[serde(rename = "type")]
-    pub type_name: String,
-    pub operation: crate::plan::Operation,
 }
 
 /// Reads a view of a document. One that has another form gives an empty view.

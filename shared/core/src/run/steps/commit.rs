@@ -153,6 +153,7 @@ mod tests {
             policy: None,
             repoints: false,
             may_replace: false,
+            refuses_replacement: false,
             provider: None,
             exports: Vec::new(),
             is_exposed: false,

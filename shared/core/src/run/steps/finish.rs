@@ -160,7 +160,7 @@ pub struct RunResult {
     /// The key of the page that shows where the time went ([`timeline`]). Only runs that did anything have one.
     pub timeline: Option<String>,
     /// Only in a dry run: the plans as text ([`crate::plan::show`]).
-    pub shown: Option<Vec<Value>>,
+    pub shown: Option<Vec<crate::plan::show::StackView>>,
     /// Only in a dry run: the plans themselves.
     pub plans: Option<Vec<PlanDocument>>,
     /// Only in the dry run of a destroy: what a real one would do.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::resolve::UnplannedStack;
 use super::rules::Rules;
@@ -18,7 +17,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::plan::companions::works_on;
 use crate::plan::losses::{loses_data, undoes_move};
-use crate::plan::show::approval;
+use crate::plan::show::{StackView, approval};
 use crate::plan::{Operation, Plan, Step, is_wanted_in, rights};
 use crate::provider::{self, Subject};
 use crate::references::export_state::lock_of;
@@ -139,9 +138,9 @@ impl ReviewedPermissions {
 /// Returns the id of the resource and a digest for each permission that a plan widens.
 fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (String, Digest)> {
     let entries = rights::widened(plan, &rights::denying(record).collect(), &BTreeMap::new());
-    entries.into_iter().map(|entry| {
-        (entry["id"].as_str().unwrap_or_default().to_owned(), Digest::of(entry.to_string().as_bytes()))
-    })
+    entries
+        .into_iter()
+        .map(|entry| (entry.id.clone(), Digest::of(serde_json::json!(entry).to_string().as_bytes())))
 }
 
 fn exceeded(plan: &Plan, logical_id: &str, how: &str) -> Error {
@@ -201,7 +200,7 @@ impl Review {
     }
 
     /// Refuses changes that somebody has to approve. `shown` are the documents of the plans.
-    pub fn check_approval(&self, shown: &[Value]) -> Result<()> {
+    pub fn check_approval(&self, shown: &[StackView]) -> Result<()> {
         approval::reason(shown, self.require_approval).map_or(Ok(()), |reason| {
             Err(Error::new(Code::ApprovalRequired, format!("the deploy needs an approval, because {reason}"))
                 .hint(

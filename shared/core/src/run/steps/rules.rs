@@ -84,7 +84,12 @@ pub fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
 }
 
 /// Returns the event of the review function. `shown` are the documents of the plans.
-pub fn review_request(run: &Run, action: &str, claims: &Claims, shown: &[Value]) -> Value {
+pub fn review_request(
+    run: &Run,
+    action: &str,
+    claims: &Claims,
+    shown: &[crate::plan::show::StackView],
+) -> Value {
     json!({
         "formatVersion": FORMAT_VERSION, "action": action, "dryRun": run.dry_run, "execution": run.execution,
         "claims": claims, "stacks": shown,

@@ -2,8 +2,9 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
+use crate::plan::show::from_json;
 
-fn plan(more: &Value) -> Value {
+fn plan(more: &Value) -> StackView {
     let mut plan = json!({
         "stack": "Web", "region": "eu-west-1", "changes": true, "resources": [], "unchanged": 0, "outputs": [],
         "exports": [], "assets": 0, "warnings": [],
@@ -11,7 +12,7 @@ fn plan(more: &Value) -> Value {
     for (key, value) in more.as_object().unwrap() {
         plan[key] = value.clone();
     }
-    plan
+    from_json(&plan)
 }
 
 #[test]
@@ -150,6 +151,6 @@ fn policies_are_compared_statement_by_statement() {
             "statements": crate::plan::rights::changed_statements(&before, &after),
             "properties": [{"path": "PolicyDocument.Statement.0.Action"}, {"path": "Note", "before": long("old"), "after": long("new")}]});
     let mut out = String::new();
-    one(&mut out, &resource, 0, false);
+    one(&mut out, &from_json(&resource), 0, false);
     insta::assert_snapshot!(out);
 }

@@ -66,8 +66,13 @@ impl Move {
     }
 
     /// Returns the move as the document of a plan has it.
-    pub fn shown(&self) -> serde_json::Value {
-        serde_json::json!({ "from": self.from, "to": self.to, "type": self.type_name, "physicalId": self.physical_id })
+    pub fn shown(&self) -> crate::plan::show::MoveView {
+        crate::plan::show::MoveView {
+            from: (&self.from).into(),
+            to: (&self.to).into(),
+            type_name: self.type_name.clone(),
+            physical_id: self.physical_id.clone(),
+        }
     }
 
     /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.

@@ -1,0 +1,121 @@
+//! The phrases that text, Markdown and the page have in common.
+
+use indexmap::IndexSet;
+use serde_json::Value;
+
+use super::differences::Difference;
+use super::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
+use crate::schema::is_custom;
+use crate::template::DeletionPolicy;
+use crate::template::account_readers::READ_BY_OTHERS;
+
+/// How many names are listed before the rest is only counted.
+const NAMED: usize = 10;
+
+/// Returns the warning for a resource that may be replaced, or whose data is deleted.
+pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
+    use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
+
+    Some(match (resource.may_replace, resource.policy) {
+        (true, Some(Retain | RetainExceptOnCreate)) => "may be replaced, the old one would stay in AWS",
+        (true, Some(Snapshot)) => "may be replaced, data would be left only in a snapshot",
+        (true, _) if !resource.loses_data => "may be replaced",
+        (true, _) => "may be replaced, data would be lost",
+        (false, _) if resource.refuses_replacement && !resource.loses_data => {
+            "the update is tried; if AWS wants a replacement, the deploy fails and keeps the resource"
+        }
+        (false, _) if !resource.loses_data => return None,
+        (false, Some(Snapshot)) => "its data is left only in a snapshot",
+        (false, _) if is_custom(&resource.type_name) => "it deletes the data of another resource",
+        (false, _) => "its data is lost",
+    })
+}
+
+/// Returns the properties of a resource, without those that its statements show better.
+pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
+    let is_policy = |difference: &Difference| {
+        let mut path = difference.path.split('.');
+        let property = path.next().unwrap_or_default();
+        let is_json = text_of(difference.after.as_ref()).contains("\"Statement\"");
+        (is_json || path.any(|name| name == "Statement"))
+            && resource.statements.iter().any(|statement| statement.property == property)
+    };
+    resource.properties.iter().filter(|difference| !is_policy(difference)).collect()
+}
+
+/// Describes the moves of a plan: those that a deploy makes, and those that it does not.
+pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
+    let places = |all: &[Place]| all.iter().map(Place::name).collect::<Vec<_>>().join(", ");
+    let made = plan
+        .moves
+        .iter()
+        .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name));
+    let offered = plan.offered_moves.iter().map(|offer| {
+        format!("! {} is equal to {}: `--moves auto` keeps the resource", offer.from.name(), offer.to.name())
+    });
+    let ambiguous = plan.ambiguous_moves.iter().map(|equal| {
+        format!(
+            "! which of {} becomes which of {} is ambiguous: specify it with `--moves FILE`",
+            places(&equal.from),
+            places(&equal.to)
+        )
+    });
+    made.chain(offered).chain(ambiguous).collect()
+}
+
+/// Names the stack of a plan with its region, and with its account if the plans of the run are of several.
+pub(super) fn title(plan: &StackView, all: &[StackView]) -> String {
+    let is_mixed = all.iter().any(|other| other.account != plan.account);
+    match &plan.account {
+        Some(account) if is_mixed => format!("{} ({account}, {})", plan.stack, plan.region),
+        _ => format!("{} ({})", plan.stack, plan.region),
+    }
+}
+
+/// Says who uses an export that CDK has made, and what becomes of it. Returns `None` for other exports.
+pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
+    let users = export.importers.iter().chain(&export.consumers);
+    let users: IndexSet<&str> = users.filter_map(|user| user.split(' ').next()).collect();
+    automatic_value_in_words(&export.output, &Vec::from_iter(users), export.because.is_some())
+}
+
+/// Says what becomes of an output that CDK has made. Returns `None` for other outputs.
+pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
+    automatic_value_in_words(output, &[], false)
+}
+
+fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
+    let holds = output.holds.as_ref()?;
+    let used = match users.len() {
+        0 => format!("other stacks can use {holds}"),
+        1 => format!("{} uses {holds}", listed(users)),
+        _ => format!("{} use {holds}", listed(users)),
+    };
+    let new_text = text_of(output.after.as_ref());
+    Some(match (&output.before, &output.after) {
+        (None, _) => format!("+ {used}"),
+        (_, Some(_)) if is_replaced => format!("~ {used}, which is replaced"),
+        (_, Some(_)) if new_text.contains("(known after `") => format!("~ {used}, which changes"),
+        (_, Some(_)) if new_text.contains('(') => format!("~ {used}, which may change"),
+        (_, Some(after)) => format!("~ {used}, which becomes {after}"),
+        (_, None) if users.is_empty() => format!("- {holds} is no longer exported"),
+        (_, None) => format!("- {holds} is no longer exported, and is imported by {} so far", listed(users)),
+    })
+}
+
+/// Whether an output only repeats an export that CDK has made.
+pub(super) fn repeats_export(output: &OutputView) -> bool {
+    output.holds.is_some() && !output.name.contains(READ_BY_OTHERS)
+}
+
+/// Returns the text that a value is. Any other value gives an empty text.
+pub(super) fn text_of(value: Option<&Value>) -> &str {
+    value.and_then(Value::as_str).unwrap_or_default()
+}
+
+pub(in crate::plan) fn listed(names: &[impl AsRef<str>]) -> String {
+    let (shown, more) = names.split_at(names.len().min(NAMED));
+    let rest = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+    let shown: Vec<&str> = shown.iter().map(AsRef::as_ref).collect();
+    format!("{}{rest}", shown.join(", "))
+}
