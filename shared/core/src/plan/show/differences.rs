@@ -58,6 +58,8 @@ fn compare(before: Option<&Value>, after: Option<&Value>, at: &str, found: &mut 
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
