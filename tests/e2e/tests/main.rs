@@ -67,6 +67,7 @@ mod several;
 mod shop;
 mod sign_in;
 mod single_resource_stacks;
+mod snapshots;
 mod stack_roles;
 mod state_copy;
 mod stops;

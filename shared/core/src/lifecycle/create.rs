@@ -47,7 +47,8 @@ impl Deploy<'_> {
         let engine = self.engine;
         let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
         Box::pin(engine.check_departures(target.logical_id)).await?;
-        if let Some(earlier) = engine.revivable(target).await? {
+        let is_outdated = |state: &ResourceState| self.is_outdated(target, state);
+        if let Some(earlier) = engine.revivable(target, &is_outdated).await? {
             let state = target.noted(&earlier.state);
             let revived = vec![put(target.logical_id, state.clone())];
             engine.change([earlier.leaves(), revived, later].concat()).await?;
@@ -90,8 +91,12 @@ impl Deploy<'_> {
 
 impl Engine<'_> {
     /// Returns a resource that a failed deploy has replaced, if it can be what the template asks for again. It still has its data,
-    /// and may have the only name that the template allows.
-    async fn revivable(&self, target: &Target<'_>) -> Result<Option<RecordedResource>> {
+    /// and may have the only name that the template allows. No update can help a snapshot that `is_outdated`.
+    async fn revivable(
+        &self,
+        target: &Target<'_>,
+        is_outdated: &dyn Fn(&ResourceState) -> bool,
+    ) -> Result<Option<RecordedResource>> {
         if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
             return Ok(None);
         }
@@ -101,6 +106,7 @@ impl Engine<'_> {
                 && earlier.remnant().is_none()
                 && state.resource_type() == target.type_name()
                 && !state.is_unfinished()
+                && !is_outdated(state)
                 && !choose(Subject::Existing(state)).is_opaque()
                 && !matches!(target.required_change(state), RequiredChange::Replace { .. })
                 && !target.schema.may_replace(state.properties(), &target.desired);

@@ -132,6 +132,7 @@ impl Engine<'_> {
             needs,
             existing: options.existing,
         };
+        deploy.complete_snapshots().await?;
         let steps =
             plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
         let end = self.run(OtherSteps::Stop, steps, async |id| deploy.apply(plan.step(id)?).await).await?;

@@ -1,4 +1,4 @@
-//! Keeps the versions and API deployments of CDK up to date with what they capture (rule P36).
+//! Keeps versions and API deployments up to date with what they capture (rule P36).
 
 use super::apply::Deploy;
 use super::engine::{Engine, put};
@@ -6,7 +6,8 @@ use super::phases::{DeployOptions, Worked};
 use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::Result;
-use crate::plan::snapshots::{Capture, has_leftovers, tracks_sources};
+use crate::plan::pins::Pins;
+use crate::plan::snapshots::{Capture, has_leftovers, has_sources};
 use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
 use crate::provider::Fault;
@@ -25,6 +26,42 @@ impl Deploy<'_> {
         }
     }
 
+    /// Gives snapshots the digests that they lack, before a step changes one of their sources. If the run dies after that step,
+    /// the next plan still finds them outdated.
+    pub(super) async fn complete_snapshots(&self) -> Result<()> {
+        let is_changed = |type_name: &&str| {
+            let mut steps = self.plan.applies.iter().filter(|step| step.type_name == *type_name);
+            steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
+        };
+        let changes: Vec<_> = {
+            let record = self.engine.record();
+            let complete = |(id, state): (&str, &ResourceState)| {
+                if !snapshot(state.resource_type())?.sources.iter().any(is_changed) {
+                    return None;
+                }
+                let completed = Capture::of(state, self.needs.get(id)?)?.completed(state, &record)?;
+                Some(put(id, completed))
+            };
+            record.resources().filter_map(complete).collect()
+        };
+        if !changes.is_empty() {
+            self.engine.change(changes).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
+    pub(super) fn is_outdated(&self, target: &Target<'_>, state: &ResourceState) -> bool {
+        Capture::of(state, &target.dependencies).is_some_and(|capture| {
+            capture.differs(state, &self.engine.record(), &|id| plan::is_wanted_in(self.tree, id))
+        })
+    }
+
+    fn is_pinned(&self, id: &str, state: &ResourceState) -> bool {
+        let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
+        pins.of(id, state, &[]).is_some()
+    }
+
     /// Replaces a snapshot whose sources have changed, if the plan allows that. Returns `None` if there is no need.
     pub(super) async fn renew_snapshot(
         &self,
@@ -33,15 +70,11 @@ impl Deploy<'_> {
         state: &ResourceState,
     ) -> Result<Option<StepEnd>> {
         let is_planned = (step.operation == Operation::Replace || step.may_replace)
-            && tracks_sources(&step.id, &step.type_name)
+            && has_sources(&step.type_name)
             && step.before.as_ref().is_some_and(|old| old.is_same_resource(state));
-        let differs = |capture: Capture<'_>| {
-            capture.differs(state, (&self.engine.record(), &self.plan.applies), &|id| {
-                plan::is_wanted_in(self.tree, id)
-            })
-        };
-        if !is_planned || !step.is_forced() && !Capture::of(state, &target.dependencies).is_some_and(differs)
-        {
+        let is_needed =
+            || step.is_forced() || self.is_outdated(target, state) && !self.is_pinned(&step.id, state);
+        if !is_planned || !is_needed() {
             return Ok(None);
         }
         match self.replace(step, target, state).await {
@@ -82,9 +115,7 @@ impl Engine<'_> {
             return Ok(Worked::More { deletes: 0 });
         }
         let worked = self.delete_all(deletes()?).await?;
-        let is_outdated = |(id, state): (&str, &ResourceState)| {
-            has_leftovers(state) && tracks_sources(id, state.resource_type())
-        };
+        let is_outdated = |(_, state): (&str, &ResourceState)| has_leftovers(state);
         if !matches!(worked, Worked::Done { .. }) || !self.record().resources().any(is_outdated) {
             return Ok(worked);
         }
@@ -105,7 +136,7 @@ impl Engine<'_> {
         let needs = tree.dependencies()?;
         let is_renewed = |id: &str| {
             tree.resource(id).is_some_and(|(stack, resource)| {
-                tracks_sources(id, &resource.type_name)
+                has_sources(&resource.type_name)
                     && !exported_resources(&stack.template, &stack.conditions).contains(parts(id).1)
             })
         };

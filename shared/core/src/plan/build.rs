@@ -9,9 +9,10 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::deletes::{deletes_in, deletion_policy};
+use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
-use super::snapshots::{Capture, Freshness, tracks_sources};
+use super::snapshots::{Capture, Freshness};
 use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
 use super::{
     Operation, Phase, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested,
@@ -54,6 +55,8 @@ pub fn build(
         planned_values: &planned_values,
         imports,
         recreate,
+        pins: Pins { tree, needs: &own, record },
+        pin_warnings: RefCell::default(),
         schemas: RefCell::default(),
     };
     let key = &tree.stack("")?.key;
@@ -88,6 +91,7 @@ pub fn build(
         }
     }
     Error::all(errors)?;
+    warnings.extend(planner.pin_warnings.take());
 
     let ids: HashSet<String> = applies.iter().map(|step| step.id.clone()).collect();
     for step in &mut applies {
@@ -126,6 +130,9 @@ pub(super) struct Planner<'p> {
     pub planned_values: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
     recreate: &'p [String],
+    pins: Pins<'p>,
+    /// The warnings about pinned snapshots that stay although their sources have changed.
+    pin_warnings: RefCell<Vec<String>>,
     schemas: RefCell<HashMap<String, Rc<TypeSchema>>>,
 }
 
@@ -231,27 +238,22 @@ impl Planner<'_> {
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
                 PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
             });
-        let freshness = match same_type {
-            Some(state) if tracks_sources(id, type_name) => {
-                Capture::of(state, own).and_then(|capture| capture.freshness(state, self.record, earlier))
-            }
-            _ => None,
-        };
+        let is_forced = self.recreate.iter().any(|forced| forced == id);
+        let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
+        let freshness = same_type.and_then(|state| self.freshness(id, state, own, earlier, &is_replaced));
         let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
         let (operation, why) = match state {
             None => (Operation::Create, Vec::new()),
-            Some(state) => {
-                match change.plan(state, self.recreate.iter().any(|forced| forced == id), outdated_by)? {
-                    RequiredChange::Update { changed } => (Operation::Update, changed),
-                    RequiredChange::Replace { because } => (Operation::Replace, because),
-                    RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
-                    RequiredChange::Same if differs_on_record(state, resource, own) => {
-                        (Operation::Note, Vec::new())
-                    }
-                    RequiredChange::Same => return Ok(None),
+            Some(state) => match change.plan(state, is_forced, outdated_by)? {
+                RequiredChange::Update { changed } => (Operation::Update, changed),
+                RequiredChange::Replace { because } => (Operation::Replace, because),
+                RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
+                RequiredChange::Same if differs_on_record(state, resource, own) => {
+                    (Operation::Note, Vec::new())
                 }
-            }
+                RequiredChange::Same => return Ok(None),
+            },
         };
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = is_in_place
@@ -275,6 +277,29 @@ impl Planner<'_> {
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
+    }
+
+    /// Says whether a snapshot has to be made anew for its sources. Returns `None` for other resources, and for a pinned snapshot.
+    /// That gets a warning if it is outdated, unless it `is_replaced` for another reason.
+    fn freshness(
+        &self,
+        id: &str,
+        state: &ResourceState,
+        own: &[String],
+        earlier: &[Step],
+        is_replaced: &dyn Fn() -> bool,
+    ) -> Option<Freshness> {
+        let freshness = Capture::of(state, own)?.freshness(state, self.record, earlier)?;
+        if freshness == Freshness::Current {
+            return Some(freshness);
+        }
+        let Some(pin) = self.pins.of(id, state, earlier) else { return Some(freshness) };
+        if let Freshness::Outdated(source) = freshness
+            && !is_replaced()
+        {
+            self.pin_warnings.borrow_mut().push(pin.warning(id, &source));
+        }
+        None
     }
 
     /// Returns the properties with attributes that are not on record although their resources exist. They count as unchanged until the

@@ -19,6 +19,7 @@ mod order;
 pub mod ownership;
 mod parts;
 mod permissions;
+pub mod pins;
 mod planned_values;
 pub mod provenance;
 mod recorded;

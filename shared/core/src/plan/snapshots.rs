@@ -11,8 +11,13 @@ use crate::state::{Record, ResourceState};
 
 /// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
 const WITH_LEFTOVERS: &str = "withLeftovers";
+/// Stands in the place of the digest of the code if cdkd has not made the snapshot.
+const UNKNOWN: &str = "unknown";
 /// The length of the hash that CDK appends to the logical id of a snapshot.
-const HASH: usize = 32;
+const CDK_HASH: usize = 32;
+/// The same for SAM, which writes one of [`SAM_KINDS`] before it.
+const SAM_HASH: usize = 10;
+const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Freshness {
@@ -23,16 +28,45 @@ pub enum Freshness {
     Outdated(String),
 }
 
-/// Whether a resource is a snapshot that is meant to show the current state of its sources. CDK says so with a hash in the logical
-/// id, which misses changes that come through references. Any other snapshot keeps an earlier state on purpose.
-pub fn tracks_sources(logical_id: &str, type_name: &str) -> bool {
-    let digits = logical_id.bytes().rev().take_while(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
-    snapshot(type_name).is_some_and(|it| !it.sources.is_empty()) && digits.count() >= HASH
+/// How the code of a function compares with what a version has captured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CodeChange {
+    Same,
+    Differs,
+    Unknown,
+}
+
+/// Whether a type is that of snapshots, and cdkd can tell when their sources change.
+pub fn has_sources(type_name: &str) -> bool {
+    snapshot(type_name).is_some_and(|it| !it.sources.is_empty())
+}
+
+/// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to show the
+/// current state of its sources, but the hash misses changes that come through references. Others may be [pinned](super::pins).
+pub fn has_hashed_id(logical_id: &str, type_name: &str) -> bool {
+    let name = logical_id.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
+    let hash = &logical_id[name.len()..];
+    // Ten decimal digits are more likely to be a date.
+    let is_of_sam = hash.len() == SAM_HASH
+        && SAM_KINDS.iter().any(|kind| name.ends_with(kind))
+        && hash.contains(char::is_alphabetic);
+    has_sources(type_name) && (hash.len() >= CDK_HASH || is_of_sam)
+}
+
+/// Returns the ids of the snapshots on record that show an earlier state of their sources.
+pub fn outdated(record: &Record) -> impl Iterator<Item = &str> {
+    let is_outdated = |state: &ResourceState| {
+        let Some(captured) = state.own().source_digest.get() else { return false };
+        let needs = state.dependencies();
+        let current = Capture::of(state, &needs).and_then(|capture| capture.digest(record));
+        current.is_some_and(|current| current != *captured)
+    };
+    record.resources().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier release has made, does not.
 pub fn knows_sources(state: &ResourceState) -> bool {
-    !state.own().source_digest.is_absent()
+    !state.own().source_digest.is_absent() && state.own().code_digest.as_str() != Some(UNKNOWN)
 }
 
 pub fn has_leftovers(state: &ResourceState) -> bool {
@@ -69,6 +103,11 @@ impl<'c> Capture<'c> {
         candidates.filter(is_source).collect()
     }
 
+    /// Returns the source that the snapshot names: its function, API or state machine.
+    pub fn subject<'r>(&self, record: &'r Record) -> Option<(&'r str, &'r ResourceState)> {
+        self.sources(record).into_iter().find(|(_, state)| names(&self.properties, state.physical_id()))
+    }
+
     /// Returns those of the properties of a source that are captured.
     fn captured(&self, mut properties: Value) -> Value {
         for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
@@ -90,6 +129,46 @@ impl<'c> Capture<'c> {
         (!texts.is_empty()).then(|| Digest::of(texts.concat().as_bytes()).to_string())
     }
 
+    /// Returns the digest of the code that the subject has after some steps, if its type has code.
+    fn code_digest(&self, record: &Record, steps: &[Step]) -> Option<String> {
+        let property = self.facts.code?;
+        let (id, subject) = self.subject(record)?;
+        let step = steps.iter().find(|step| step.id == id);
+        let properties = step.map_or(subject.properties(), |step| &step.desired);
+        let code = self.captured(properties.clone())[property].to_string();
+        Some(Digest::of(code.as_bytes()).to_string())
+    }
+
+    /// Compares the code that the snapshot of a resource state has captured with that of its subject after some steps.
+    pub fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
+        let Some(planned) = self.code_digest(record, steps) else { return CodeChange::Same };
+        let completed = self.completed(state, record);
+        match completed.as_ref().unwrap_or(state).own().code_digest.as_str() {
+            None | Some(UNKNOWN) => CodeChange::Unknown,
+            Some(captured) if captured == planned => CodeChange::Same,
+            Some(_) => CodeChange::Differs,
+        }
+    }
+
+    /// Returns the resource state with the digests that it lacks, as far as the record still tells them. Returns `None` if there is
+    /// nothing to add.
+    pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
+        let current = self.digest(record)?;
+        let code = match state.own().source_digest.get() {
+            None => UNKNOWN.to_owned(),
+            Some(captured) if *captured == current && state.own().code_digest.is_absent() => {
+                self.code_digest(record, &[])?
+            }
+            Some(_) => return None,
+        };
+        let mut state = state.clone();
+        state.change_own(|own| {
+            own.source_digest.set(Some(current));
+            own.code_digest.set(Some(code));
+        });
+        Some(state)
+    }
+
     /// Returns what the resource state of a snapshot says that is made now. `is_wanted` says whether the templates have
     /// a resource.
     fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<String> {
@@ -101,25 +180,16 @@ impl<'c> Capture<'c> {
 
     /// Notes in a resource state that its snapshot shows the sources as they are now.
     pub fn note(&self, state: &mut ResourceState, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
-        state.change_own(|own| own.source_digest.set(self.state(record, is_wanted)));
+        state.change_own(|own| {
+            own.source_digest.set(self.state(record, is_wanted));
+            own.code_digest.set(self.code_digest(record, &[]));
+        });
     }
 
-    /// Whether a new snapshot would differ from that of a resource state, after the steps that have changed the sources.
-    pub fn differs(
-        &self,
-        state: &ResourceState,
-        (record, steps): (&Record, &[Step]),
-        is_wanted: &dyn Fn(&str) -> bool,
-    ) -> bool {
-        let before_steps = || {
-            let mut before = record.clone();
-            steps
-                .iter()
-                .filter_map(|it| Some((&it.id, it.before.clone()?)))
-                .for_each(|(id, state)| before.put_resource(id, state));
-            self.digest(&before)
-        };
-        state.own().source_digest.get().cloned().or_else(before_steps) != self.state(record, is_wanted)
+    /// Whether a snapshot that is made now would differ from that of a resource state.
+    pub fn differs(&self, state: &ResourceState, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+        let captured = state.own().source_digest.get();
+        captured.is_some() && captured != self.state(record, is_wanted).as_ref()
     }
 
     /// Says whether the snapshot of a resource state shows its sources after some steps. `record` is the one from which

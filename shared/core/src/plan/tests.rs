@@ -1,6 +1,7 @@
 //! Tests with plans of whole, small templates.
 
 mod replacements;
+mod snapshots;
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
@@ -518,7 +519,8 @@ fn what_refers_to_a_version_looks_again_after_an_update() {
     let plan = Case::new(template(90)).on_record("Job", job).on_record("Topic", topic).plan().unwrap();
     assert_eq!(plan.applies[1].operation, Operation::Check);
 
-    // The published version may be replaced, so what refers to it looks again as well.
+    // The published version is pinned, because there is a second one. It may be replaced all the same, so what refers to it looks
+    // again as well.
     let template = |comment: &str| {
         let published = json!({"StateMachineArn": {"Ref": "Machine"}, "StateMachineRevisionId": {"Fn::GetAtt": ["Machine", "StateMachineRevisionId"]}});
         let definition = json!({"DefinitionString": comment, "RoleArn": "r"});
@@ -526,6 +528,7 @@ fn what_refers_to_a_version_looks_again_after_an_update() {
             "Machine": {"Type": "AWS::StepFunctions::StateMachine", "Properties": definition},
             "Published": {"Type": "AWS::StepFunctions::StateMachineVersion", "Properties": published},
             "Topic": {"Type": "AWS::SNS::Topic", "Properties": {"DisplayName": {"Ref": "Published"}}},
+            "Next": {"Type": "AWS::StepFunctions::StateMachineVersion", "Properties": published, "DependsOn": "Topic"},
         }})
     };
     let before = template("a")["Resources"]["Machine"]["Properties"].clone();
@@ -546,7 +549,7 @@ fn what_refers_to_a_version_looks_again_after_an_update() {
     let case = Case::new(template("b")).on_record("Machine", machine).on_record("Published", published);
     let plan = case.on_record("Topic", topic).plan().unwrap();
     let operations: Vec<Operation> = plan.applies.iter().map(|step| step.operation).collect();
-    assert_eq!(operations, [Operation::Update, Operation::Check, Operation::Check]);
+    assert_eq!(operations, [Operation::Update, Operation::Check, Operation::Check, Operation::Create]);
 }
 
 #[test]

@@ -52,6 +52,9 @@ pub enum Save<'a> {
     /// The last save of a successful run. `wanted` are the logical ids of its template. If the record has any
     /// other resource, or one that still has to be deleted, resources of an earlier template are left.
     Success { wanted: &'a BTreeSet<String> },
+    /// The last save of a successful run that leaves outdated snapshots, and nothing else of earlier templates. `users` are the ids
+    /// of the resources through which these have got their values.
+    Captured { users: &'a BTreeSet<String> },
     /// The save after a rollback that has left nothing of the run. `now` is what the record has listed before the run.
     RolledBack,
     /// The save after a run was refused before its first call, or after a first deploy was rolled back
@@ -94,6 +97,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
                 && record.resources().all(|(logical_id, _)| wanted.contains(logical_id));
             unite(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
         }
+        Save::Captured { users } => keep_captured(record, now, users),
     }
     RecordAction::Save
 }
@@ -103,6 +107,24 @@ fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>,
     merge(record, &now.imports, replace);
     merge(record, &now.output_reads, replace);
     merge(record, &now.cfn_imports, replace);
+    holds::set(record, held);
+}
+
+/// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given.
+fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<String>) {
+    let held = holds::with(record, now, Some(users));
+    let is_only_captured = |name: &String| {
+        let is_imported = now.imports.iter().any(|import| import.export_name == *name)
+            || now.cfn_imports.iter().any(|import| import.export_name == *name);
+        !is_imported && held.get(name).is_some_and(|values| !values.is_empty())
+    };
+    let Ok(mut kept) = Reads::of(record) else { return unite(record, now, Some(users), false) };
+    kept.imports.retain(|import| is_only_captured(&import.export_name));
+    kept.cfn_imports.retain(|import| is_only_captured(&import.export_name));
+    merge(record, &(&kept.imports | &now.imports), true);
+    merge(record, &(&kept.cfn_imports | &now.cfn_imports), true);
+    // The record does not say which resources have read an output.
+    merge(record, &now.output_reads, false);
     holds::set(record, held);
 }
 
@@ -183,6 +205,28 @@ mod tests {
             );
             assert_eq!(imports(&record), expected, "{save:?} {states:?}");
         }
+    }
+
+    #[test]
+    fn p36_an_outdated_snapshot_keeps_only_the_imports_of_its_sources() {
+        let value = |digest: &str, user: &str| json!([{"value": digest, "users": [user]}]);
+        let mut record = consumer("C", &[("Dropped", "P"), ("Changed", "P"), ("OfOther", "P")]);
+        let before = json!({"Dropped": value("d", "Fn"), "Changed": value("old", "Fn"), "OfOther": value("o", "Other")});
+        record.set_holds(serde_json::from_value(before).unwrap());
+        let mut now = reads(&[("Changed", "P")]);
+        now.holds = serde_json::from_value(json!({"Changed": value("new", "Fn")})).unwrap();
+        let held = |record: &Record| {
+            let values = record.holds().into_values().flatten();
+            values.filter_map(|it| it.value).collect::<Vec<_>>().join(" ")
+        };
+        for _ in 0..2 {
+            record_imports(&mut record, &now, Save::Captured { users: &ids(&["Fn", "Version"]) });
+            assert_eq!(imports(&record), "Dropped<P Changed<P");
+            assert_eq!(held(&record), "new old d");
+        }
+        record_imports(&mut record, &now, Save::Success { wanted: &ids(&[]) });
+        assert_eq!(imports(&record), "Changed<P");
+        assert_eq!(held(&record), "new");
     }
 
     #[test]

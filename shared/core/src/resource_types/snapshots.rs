@@ -13,10 +13,12 @@ pub struct Snapshot {
     pub ignored: &'static [&'static str],
     /// If a snapshot captures a resource with all of its parts, the property in which it and the parts name that resource.
     pub parent: Option<&'static str>,
+    /// The property of a source that has its code.
+    pub code: Option<&'static str>,
 }
 
 const fn always_new(type_name: &'static str) -> Snapshot {
-    Snapshot { type_name, sources: &[], ignored: &[], parent: None }
+    Snapshot { type_name, sources: &[], ignored: &[], parent: None, code: None }
 }
 
 pub(super) const SNAPSHOTS: &[Snapshot] = &[
@@ -31,6 +33,7 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         ],
         ignored: &["BodyS3Location.Bucket", "Description", "Tags"],
         parent: Some("RestApiId"),
+        code: None,
     },
     Snapshot {
         type_name: "AWS::Lambda::Version",
@@ -38,12 +41,14 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         // The same code in another bucket is no change, and the others are settings of the function as a whole.
         ignored: &["Code.S3Bucket", "CodeSigningConfigArn", "ReservedConcurrentExecutions", "Tags"],
         parent: None,
+        code: Some("Code"),
     },
     Snapshot {
         type_name: "AWS::StepFunctions::StateMachineVersion",
         sources: &["AWS::StepFunctions::StateMachine"],
         ignored: &["DefinitionS3Location.Bucket", "Tags"],
         parent: None,
+        code: None,
     },
     always_new("AWS::ApiGatewayV2::Deployment"),
     always_new("AWS::Bedrock::AutomatedReasoningPolicyVersion"),

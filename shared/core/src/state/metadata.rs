@@ -60,6 +60,9 @@ pub(crate) struct OwnMetadata {
     /// The digest of what a version or an API deployment has captured, or `withLeftovers` if the clean-up
     /// deletes some of that. It shows that a run has changed a source and has ended before the next snapshot.
     pub source_digest: Field<String>,
+    /// The digest of the code that a version of a function has captured. It is `unknown` in a version or an API deployment that cdkd
+    /// has not made, whose `sourceDigest` only shows how cdkd has found its sources.
+    pub code_digest: Field<String>,
     /// It is there in a pending delete that stands for a resource which leaves for another stack.
     pub departure: Field<Verbatim<Departure>>,
     /// It is there in a moved resource state until a deploy of its stack has succeeded.

@@ -13,7 +13,7 @@ use crate::digest::Digest;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan::provenance::{Tracer, fingerprint};
-use crate::plan::{Exposure, Plan, Recorded, Step, fingerprints, is_wanted_in};
+use crate::plan::{Exposure, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
 use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
 use crate::references::{export_state, origins};
@@ -35,6 +35,8 @@ pub struct Evaluation {
     pub left_over: bool,
     /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
     leftovers: BTreeSet<String>,
+    /// The same for the snapshots that still show an earlier state of their sources, with the values that these had then.
+    captured: BTreeSet<String>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
     /// What becomes [`Deploy::left_over`].
@@ -67,12 +69,15 @@ impl Evaluation {
             needs.chain(ancestors(id)).map(str::to_owned).collect()
         };
         let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
+        let outdated = snapshots::outdated(record).map(str::to_owned);
+        let captured = reachable(outdated, sources).into_iter().collect();
         let pending = record.pending_states().map(|(id, _)| Deploy::pending_id(id));
         let unwanted = record.ids().filter(|id| !wanted(id)).map(str::to_owned).chain(pending).collect();
         Self {
             stacks,
             left_over: !leftovers.is_empty(),
             leftovers,
+            captured,
             adopted: BTreeSet::new(),
             unwanted,
             revision: None,
@@ -203,18 +208,27 @@ pub(crate) fn record_outputs(
 }
 
 /// Writes to the records what the stacks import. `complete` says that nothing is left that could be built on
-/// earlier imports. Then only what the templates read now stays. Earlier values of exports that nobody needs are forgotten.
+/// earlier imports. Then only what the templates read now stays, and what outdated snapshots have captured. Earlier values of
+/// exports that nobody needs are forgotten.
 pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
     let nothing = Reads::default();
     for (path, record) in records.own_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
         let ids: BTreeSet<String> = record.ids().map(str::to_owned).collect();
-        let own = evaluation.leftovers.iter().map(|id| parts(id)).filter(|(at, _)| *at == path);
+        let has_captured = !evaluation.captured.is_empty();
+        let own = evaluation
+            .leftovers
+            .union(&evaluation.captured)
+            .map(|id| parts(id))
+            .filter(|(at, _)| *at == path);
         // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
-        let leftovers =
-            own.map(|(_, id)| id).chain(evaluation.left_over.then_some("")).map(str::to_owned).collect();
-        let save =
-            if complete { Save::Success { wanted: &ids } } else { Save::Applied { leftovers: &leftovers } };
+        let elsewhere = (evaluation.left_over || has_captured).then_some("");
+        let leftovers = own.map(|(_, id)| id).chain(elsewhere).map(str::to_owned).collect();
+        let save = match (complete, has_captured) {
+            (true, false) => Save::Success { wanted: &ids },
+            (true, true) => Save::Captured { users: &leftovers },
+            (false, _) => Save::Applied { leftovers: &leftovers },
+        };
         record_imports(record, reads, save);
         export_state::forget_superseded(record, &plan.untraced);
         origins::update(record, &Provenances::new(), &Provenances::new());

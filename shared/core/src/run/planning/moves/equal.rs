@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Membership, Move, Mover, MovingStack, describe};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::snapshots::{self, Capture, Freshness, tracks_sources};
+use crate::plan::snapshots::{self, Capture, Freshness, has_hashed_id};
 use crate::plan::{self, Plan, PropertyChange, Recorded, RequiredChange, identity};
 use crate::provider::{self, Subject};
 use crate::references::exports::{self, OutputEntries};
@@ -178,7 +178,7 @@ impl Mover {
                 Some(Freshness::Current) => true,
                 // The deploy replaces such a snapshot if its source does change, which the stack that it leaves would not expect.
                 Some(Freshness::Doubtful(_)) => {
-                    tracks_sources(&new.id, state.resource_type()) && target.record.view(id).is_some()
+                    has_hashed_id(&new.id, state.resource_type()) && target.record.view(id).is_some()
                 }
                 Some(Freshness::Outdated(_)) | None => false,
             }
@@ -197,7 +197,7 @@ impl Mover {
         likeness: Likeness,
     ) -> bool {
         if likeness == Likeness::InRenamedStack {
-            return !tracks_sources(id, state.resource_type());
+            return !has_hashed_id(id, state.resource_type());
         }
         if snapshot(state.resource_type()).is_some()
             || source.pinned.contains(id)

@@ -7,7 +7,7 @@ use super::{Membership, Move, Mover, MovingStack, describe, refused};
 use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
-use crate::plan::snapshots::tracks_sources;
+use crate::plan::snapshots::has_hashed_id;
 use crate::resource_types::snapshot;
 use crate::state::tree::{NESTED, is_inside, parts};
 use crate::state::{ResourceLocation, ResourceState};
@@ -143,7 +143,7 @@ impl Mover {
 /// Whether a listed resource is a snapshot that may move only if the plan shows it to be up to date.
 fn needs_plan(id: &str, state: &ResourceState, to: &ResourceLocation) -> bool {
     let type_name = state.resource_type();
-    tracks_sources(id, type_name) || snapshot(type_name).is_some() && parts(id).1 != parts(&to.logical_id).1
+    has_hashed_id(id, type_name) || snapshot(type_name).is_some() && parts(id).1 != parts(&to.logical_id).1
 }
 
 pub(super) fn not_in_run(

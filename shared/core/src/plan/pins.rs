@@ -1,0 +1,102 @@
+//! Decides whether a [snapshot](super::snapshots) keeps an earlier state on purpose, so that unreleased code never goes live by
+//! itself (rule P36).
+
+use indexmap::IndexMap;
+
+use super::identity::names;
+use super::snapshots::{Capture, CodeChange, has_hashed_id};
+use super::{Step, is_wanted_in};
+use crate::state::tree::parts;
+use crate::state::{Record, ResourceState};
+use crate::template::StackTree;
+
+/// The reason why a snapshot is not made anew when its sources change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pin {
+    /// The template has several snapshots of the source, so they are meant to differ.
+    SeveralSnapshots,
+    /// The function has other code than the version.
+    OtherCode,
+    /// The record does not say which code the version has, for example after an adoption.
+    UnknownCode,
+    /// The snapshot comes from another stack, which may still use it.
+    Moving,
+}
+
+impl Pin {
+    /// Returns the warning about a pinned snapshot whose source has changed.
+    pub fn warning(self, snapshot: &str, source: &str) -> String {
+        let reason = match self {
+            Self::SeveralSnapshots => "the template has several of them",
+            Self::OtherCode => "a new one would release other code",
+            Self::UnknownCode => "cdkd does not know whether a new one would release other code",
+            Self::Moving => "it moves to another stack in this deploy",
+        };
+        format!(
+            "`{snapshot}` keeps an earlier state of `{source}`, because {reason}; it holds the values that it has imported, so \
+             their resources cannot be deleted; `--recreate {snapshot}` makes it anew"
+        )
+    }
+}
+
+/// What decides about the pins of a stack.
+#[derive(Clone, Copy)]
+pub struct Pins<'p> {
+    pub tree: &'p StackTree<'p>,
+    /// The dependencies of all resources, as [`StackTree::dependencies`] returns them.
+    pub needs: &'p IndexMap<String, Vec<String>>,
+    pub record: &'p Record,
+}
+
+impl Pins<'_> {
+    /// Returns why a snapshot is pinned, if it is. `steps` are those that have yet to change the record.
+    pub fn of(self, id: &str, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
+        if has_hashed_id(id, state.resource_type()) {
+            return None;
+        }
+        let capture = Capture::of(state, self.needs.get(id)?)?;
+        let (subject_id, subject) = capture.subject(self.record)?;
+        if self.has_other_snapshot(id, state, subject_id, subject) {
+            return Some(Pin::SeveralSnapshots);
+        }
+        match capture.code_change(state, self.record, steps) {
+            CodeChange::Differs => Some(Pin::OtherCode),
+            CodeChange::Unknown => Some(Pin::UnknownCode),
+            CodeChange::Same => self.comes_from_other_stack(state).then_some(Pin::Moving),
+        }
+    }
+
+    /// Whether the templates have another snapshot of the same type for the function, API or state machine `subject`.
+    fn has_other_snapshot(
+        self,
+        id: &str,
+        state: &ResourceState,
+        subject_id: &str,
+        subject: &ResourceState,
+    ) -> bool {
+        self.needs.iter().any(|(other, needs)| {
+            let has_same_type =
+                self.tree.resource(other).is_some_and(|(_, it)| it.type_name == state.resource_type());
+            if other == id || !has_same_type || !is_wanted_in(self.tree, other) {
+                return false;
+            }
+            match self.record.view(other) {
+                Some(deployed) => names(deployed.properties(), subject.physical_id()),
+                // A parameter may pass the subject on to a nested stack, and then no dependency names it.
+                None if parts(other).0 != parts(subject_id).0 => !self.needs_type(needs, subject),
+                None => needs.iter().any(|need| need == subject_id),
+            }
+        })
+    }
+
+    /// Whether one of these resources has the type of `subject`.
+    fn needs_type(self, needs: &[String], subject: &ResourceState) -> bool {
+        let mut resources = needs.iter().filter_map(|need| self.tree.resource(need));
+        resources.any(|(_, resource)| resource.type_name == subject.resource_type())
+    }
+
+    fn comes_from_other_stack(self, state: &ResourceState) -> bool {
+        let root = self.tree.stack("").ok();
+        state.arrival().zip(root).is_some_and(|(arrival, root)| arrival.from.stack != root.key.stack)
+    }
+}

@@ -1,0 +1,166 @@
+//! Plans of versions and API deployments whose sources change.
+
+use super::*;
+use crate::plan::snapshots::{Capture, has_hashed_id, knows_sources, outdated};
+use crate::state::ResourceLocation;
+
+const FUNCTION: &str = "AWS::Lambda::Function";
+const VERSION: &str = "AWS::Lambda::Version";
+const OF_CDK: &str = "FnCurrentVersion17A89ABB19ed45993ff69fd011ae9fd4169ab6e2";
+const OF_SAM: &str = "FnVersion640128d35d";
+const HANDWRITTEN: &str = "Release";
+
+fn function(code: &str, queue: &str) -> Value {
+    json!({"Code": {"ZipFile": code}, "Role": "role", "Environment": {"Variables": {"QUEUE": queue}}})
+}
+
+fn version() -> Value {
+    json!({"Type": VERSION, "Properties": {"FunctionName": {"Ref": "Fn"}}})
+}
+
+/// Returns a stack whose version has captured the code `1` and the queue `old`, and whose template has the function `wanted`.
+fn released(id: &str, wanted: &Value) -> Case {
+    let mut case = adopted(id, wanted);
+    let mut state = case.record.resource(id).unwrap();
+    Capture::of(&state, &[]).unwrap().note(&mut state, &case.record, &|_| true);
+    case.record.put_resource(id, state);
+    case
+}
+
+/// Does the same as [`released`] for a version that does not say what it has captured.
+fn adopted(id: &str, wanted: &Value) -> Case {
+    let template = json!({"Resources": {"Fn": {"Type": FUNCTION, "Properties": wanted}, id: version()}});
+    let mut state = resource_state(VERSION, "arn:fn:1", json!({"FunctionName": "fn"}), &json!({}));
+    state.set_dependencies(&["Fn".to_owned()]);
+    let deployed = resource_state(FUNCTION, "fn", function("1", "old"), &json!({}));
+    Case::new(template).on_record("Fn", deployed).on_record(id, state)
+}
+
+/// Does what a run does that dies after the update of the function.
+fn die_after_update(case: &mut Case, id: &str) {
+    let state = case.record.resource(id).unwrap();
+    if let Some(completed) = Capture::of(&state, &[]).unwrap().completed(&state, &case.record) {
+        case.record.put_resource(id, completed);
+    }
+    let wanted = case.template["Resources"]["Fn"]["Properties"].clone();
+    case.record.put_resource("Fn", resource_state(FUNCTION, "fn", wanted, &json!({})));
+}
+
+/// Returns `replace`, the warning about the pin, or `nothing`.
+fn fate(case: &Case, id: &str) -> String {
+    let plan = case.plan().unwrap();
+    match plan.applies.iter().find(|step| step.id == id) {
+        Some(step) => step.operation.name().to_owned(),
+        None => plan.warnings.first().map_or("nothing", String::as_str).to_owned(),
+    }
+}
+
+#[test]
+fn p36_a_version_is_made_anew_unless_that_would_release_code() {
+    let table = [
+        (OF_CDK, function("1", "new"), "replace"),
+        (OF_SAM, function("1", "new"), "replace"),
+        (HANDWRITTEN, function("1", "new"), "replace"),
+        (OF_CDK, function("2", "new"), "replace"),
+        (OF_SAM, function("2", "new"), "replace"),
+        (HANDWRITTEN, function("2", "new"), "would release other code"),
+        (HANDWRITTEN, function("1", "old"), "nothing"),
+    ];
+    for (id, wanted, expected) in table {
+        let mut case = released(id, &wanted);
+        assert!(fate(&case, id).contains(expected), "{id} {wanted}: {}", fate(&case, id));
+        die_after_update(&mut case, id);
+        assert!(fate(&case, id).contains(expected), "after a death: {id} {wanted}: {}", fate(&case, id));
+        assert_eq!(outdated(&case.record).count(), usize::from(expected != "nothing"));
+    }
+}
+
+#[test]
+fn p36_an_adopted_version_changes_only_with_its_function() {
+    let table = [(OF_CDK, "replace"), (OF_SAM, "replace"), (HANDWRITTEN, "does not know")];
+    for (id, expected) in table {
+        assert_eq!(fate(&adopted(id, &function("1", "old")), id), "nothing");
+        let mut case = adopted(id, &function("1", "new"));
+        assert!(fate(&case, id).contains(expected), "{id}: {}", fate(&case, id));
+        die_after_update(&mut case, id);
+        assert!(fate(&case, id).contains(expected), "after a death: {id}: {}", fate(&case, id));
+        assert!(!knows_sources(&case.record.resource(id).unwrap()));
+    }
+}
+
+#[test]
+fn p36_a_version_of_an_earlier_release_has_the_code_of_its_unchanged_function() {
+    let of_earlier_release = |wanted: &Value| {
+        let mut case = released(HANDWRITTEN, wanted);
+        let mut state = case.record.resource(HANDWRITTEN).unwrap();
+        state.change_own(|own| own.code_digest.set(None));
+        case.record.put_resource(HANDWRITTEN, state);
+        case
+    };
+    assert_eq!(fate(&of_earlier_release(&function("1", "old")), HANDWRITTEN), "nothing");
+    let mut case = of_earlier_release(&function("1", "new"));
+    assert_eq!(fate(&case, HANDWRITTEN), "replace");
+    die_after_update(&mut case, HANDWRITTEN);
+    assert_eq!(fate(&case, HANDWRITTEN), "replace");
+
+    // The earlier release has changed the function, and has left the version as it was.
+    let changed = resource_state(FUNCTION, "fn", function("2", "old"), &json!({}));
+    let case = of_earlier_release(&function("2", "old")).on_record("Fn", changed);
+    assert!(fate(&case, HANDWRITTEN).contains("does not know"));
+}
+
+#[test]
+fn p36_one_of_several_versions_is_pinned_unless_its_id_has_a_hash() {
+    for (id, expected) in [(HANDWRITTEN, "several"), (OF_SAM, "replace")] {
+        let mut case = released(id, &function("1", "new"));
+        case.template["Resources"]["Next"] = version();
+        assert!(fate(&case, id).contains(expected), "{id}: {}", fate(&case, id));
+    }
+    let mut case = released(HANDWRITTEN, &function("1", "new"));
+    case.template["Resources"]["Other"] = json!({"Type": FUNCTION, "Properties": function("1", "old")});
+    case.template["Resources"]["Next"] =
+        json!({"Type": VERSION, "Properties": {"FunctionName": {"Ref": "Other"}}});
+    assert_eq!(fate(&case, HANDWRITTEN), "replace", "the version of another function does not count");
+}
+
+#[test]
+fn p33_a_version_is_not_replaced_while_it_changes_stacks() {
+    let place = |stack: &str| -> ResourceLocation {
+        serde_json::from_value(json!({"stack": stack, "logicalId": HANDWRITTEN})).unwrap()
+    };
+    let case = released(HANDWRITTEN, &function("1", "new"));
+    let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&place("Former"), &place("Web"));
+    assert!(fate(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN).contains("moves to another stack"));
+}
+
+#[test]
+fn p36_a_handwritten_deployment_follows_its_api() {
+    let api = |target: &str| json!({"Name": "api", "Body": {"uri": target}});
+    let deployment =
+        json!({"Type": "AWS::ApiGateway::Deployment", "Properties": {"RestApiId": {"Ref": "Api"}}});
+    let template = json!({"Resources": {
+        "Api": {"Type": "AWS::ApiGateway::RestApi", "Properties": api("new")},
+        "Live": deployment,
+    }});
+    let mut state =
+        resource_state("AWS::ApiGateway::Deployment", "d|a", json!({"RestApiId": "a"}), &json!({}));
+    state.set_dependencies(&["Api".to_owned()]);
+    let mut case = Case::new(template)
+        .on_record("Api", resource_state("AWS::ApiGateway::RestApi", "a", api("old"), &json!({})))
+        .on_record("Live", state);
+    assert_eq!(fate(&case, "Live"), "replace");
+    case.template["Resources"]["Beta"] = deployment;
+    assert!(fate(&case, "Live").contains("several"));
+}
+
+#[test]
+fn the_hashes_of_cdk_and_sam_are_told_from_dates_and_names() {
+    for id in [OF_CDK, OF_SAM, "Child~FnVersion640128d35d"] {
+        assert!(has_hashed_id(id, VERSION), "{id}");
+    }
+    assert!(has_hashed_id("ServerlessRestApiDeployment47fc2d5f9d", "AWS::ApiGateway::Deployment"));
+    for id in [HANDWRITTEN, "FnVersion2", "FnVersion2026122901", "Version6A868472", "Build640128d35d"] {
+        assert!(!has_hashed_id(id, VERSION), "{id}");
+    }
+    assert!(!has_hashed_id(OF_CDK, "AWS::SQS::Queue"));
+}

@@ -1,0 +1,108 @@
+//! A version of a function follows the values that the function imports, or holds them if it is pinned.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{Stack, World, import, says, world};
+use cdkd_fault_proxy::Rule;
+use serde_json::{Value, json};
+
+use crate::followers::{follow, lives, queue};
+
+/// Returns a function that answers with a number from its code, and with the ARN of the queue that `producer` exports.
+fn function(number: u32, producer: &str) -> (String, Value) {
+    let code =
+        format!("import os\ndef handler(event, context):\n    return [{number}, os.environ['QUEUE']]\n");
+    let environment = json!({ "Variables": { "QUEUE": import(&format!("{producer}-arn")) } });
+    (code, environment)
+}
+
+/// Returns a stack with a [`function`], a version with a handwritten id, and the alias `live`.
+fn handwritten(number: u32) -> Stack {
+    let (code, environment) = function(number, "Pinned");
+    let statement = json!({ "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" });
+    let resources = json!({
+        "Role": { "Type": "AWS::IAM::Role", "Properties": {
+            "AssumeRolePolicyDocument": { "Version": "2012-10-17", "Statement": [statement] },
+        } },
+        "Fn": { "Type": "AWS::Lambda::Function", "Properties": {
+            "FunctionName": "pinned", "Runtime": "python3.13", "Handler": "index.handler", "Timeout": 20,
+            "Role": { "Fn::GetAtt": ["Role", "Arn"] }, "Code": { "ZipFile": code }, "Environment": environment,
+        } },
+        "Release": { "Type": "AWS::Lambda::Version", "Properties": { "FunctionName": { "Ref": "Fn" } } },
+        "Live": { "Type": "AWS::Lambda::Alias", "Properties": {
+            "FunctionName": { "Ref": "Fn" }, "Name": "live", "FunctionVersion": { "Fn::GetAtt": ["Release", "Version"] },
+        } },
+    });
+    Stack::with("PinnedUser", &resources)
+}
+
+/// Returns the number and the name of the queue with which the alias of a function answers.
+fn live(world: &World, function: &str) -> String {
+    let answer = world.aws.api().invoke(&format!("{function}:live"), &json!({})).unwrap();
+    format!("{} {}", answer[0], answer[1].as_str().unwrap().rsplit(':').next().unwrap())
+}
+
+#[test]
+fn p36_the_alias_of_a_sam_function_follows_a_replaced_queue() {
+    let world = world();
+    let (code, environment) = function(1, "Sam");
+    let template = json!({
+        "Transform": "AWS::Serverless-2016-10-31",
+        "Resources": { "Fn": { "Type": "AWS::Serverless::Function", "Properties": {
+            "FunctionName": "of-sam", "Runtime": "python3.13", "Handler": "index.handler", "Timeout": 20,
+            "InlineCode": code, "Environment": environment, "AutoPublishAlias": "live",
+        } } },
+    });
+    world.deploy(queue("Sam", "sam-one"));
+    world.deploy(Stack::new("SamUser", &template));
+    follow(&world, queue("Sam", "sam-two")).output();
+    assert_eq!(live(&world, "of-sam"), "1 sam-two");
+    assert!(!lives(&world, "sam-one"));
+
+    // The rollback retains the new version, and no later deploy may take it into use for another queue.
+    let refusal = world.rule(Rule::on("lambda", "UpdateAlias").nth(1).answer(
+        400,
+        "InvalidParameterValueException",
+        "not now",
+    ));
+    follow(&world, queue("Sam", "sam-three")).refused("ProvisioningFailed");
+    drop(refusal);
+    assert_eq!(live(&world, "of-sam"), "1 sam-two");
+    assert!(lives(&world, "sam-two"));
+    follow(&world, queue("Sam", "sam-four")).output();
+    assert_eq!(live(&world, "of-sam"), "1 sam-four");
+    assert_eq!(world.deploy(Stack::new("SamUser", &template)).word(), "unchanged");
+}
+
+#[test]
+fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue() {
+    let world = world();
+    world.deploy(queue("Pinned", "pinned-one"));
+    world.deploy(handwritten(1));
+
+    // The run ends between the update of the function and the new version.
+    let refusal = world.rule(Rule::on("lambda", "PublishVersion").answer(
+        400,
+        "InvalidParameterValueException",
+        "not now",
+    ));
+    let without_rollback = json!({ "options": { "onExportChange": "follow", "rollback": false } });
+    world.deploy_with(queue("Pinned", "pinned-two"), without_rollback).refused("ProvisioningFailed");
+    drop(refusal);
+    assert!(lives(&world, "pinned-one"));
+    follow(&world, queue("Pinned", "pinned-two")).output();
+    assert_eq!(live(&world, "pinned"), "1 pinned-two");
+    assert!(!lives(&world, "pinned-one"));
+
+    let warnings = world.deploy(handwritten(2)).output()["warnings"].to_string();
+    assert!(warnings.contains("`Release` keeps an earlier state of `Fn`"), "{warnings}");
+    let held = follow(&world, queue("Pinned", "pinned-three")).refused("StackHasActiveImportsError");
+    says(&held, &["PinnedUser"]);
+    assert_eq!(live(&world, "pinned"), "1 pinned-two");
+    assert!(lives(&world, "pinned-two"));
+
+    world.deploy_with(handwritten(2), json!({ "recreate": ["Release"] })).output();
+    follow(&world, queue("Pinned", "pinned-three")).output();
+    assert_eq!(live(&world, "pinned"), "2 pinned-three");
+    assert!(!lives(&world, "pinned-two"));
+}
