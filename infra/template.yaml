@@ -680,6 +680,9 @@ Resources:
                   - cloudformation:GetStackPolicy
                   - cloudformation:GetTemplate
                   - cloudformation:ListImports
+                  # For the search of all regions for stacks that read outputs of adopted ones.
+                  - cloudformation:ListStacks
+                  - ec2:DescribeRegions
                   # For types that only the registry of the account has.
                   - cloudformation:DescribeType
                   - ec2:DescribeAddresses

@@ -262,9 +262,10 @@ async fn apply(
     let (tree, plan) = (planned.tree()?, &planned.plan);
     let applied = Box::pin(engine.apply(&tree, plan, &options));
     let Some(proxy) = &plan.proxy else { return applied.await };
-    if deploy.stack(key)?.adopted.is_some() {
+    if let Some(adopted) = &deploy.stack(key)?.adopted {
         // The stack of CloudFormation becomes the proxy stack at the end of the adoption.
         exports.note_proxy(proxy.settings).await?;
+        exports.note_read_outputs(&adopted.read_outputs).await?;
         return applied.await;
     }
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {

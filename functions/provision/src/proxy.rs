@@ -1,6 +1,8 @@
 //! Keeps the [proxy stack](cdkd_core::references::proxy) in step with a run. Every invocation repeats the steps of its phase, and
 //! one that is done already changes nothing.
 
+use std::collections::BTreeSet;
+
 use cdkd_aws::references::proxy::ProxyStack;
 use cdkd_core::lifecycle::Worked;
 use cdkd_core::plan::Plan;
@@ -30,6 +32,17 @@ impl Exports<'_> {
         Ok(())
     }
 
+    /// Stores which outputs an adoption leaves in the proxy stack for their readers.
+    pub async fn note_read_outputs(&self, names: &BTreeSet<String>) -> Result<()> {
+        let mut records = self.records.lock().await;
+        if self.record.borrow().proxy_outputs() != *names {
+            self.record.borrow_mut().set_proxy_outputs(names.clone());
+            records.record = self.record.borrow().clone();
+            records.save().await?;
+        }
+        Ok(())
+    }
+
     /// Before an apply: takes out the exports that change, and adds the imports.
     pub async fn open_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
         let before = self.record.borrow().proxy();
@@ -39,7 +52,7 @@ impl Exports<'_> {
         self.note_proxy(before.or(proxy.settings)).await?;
         let imports = plan.imports.foreign_exports.iter().filter(|_| proxy.settings.imports);
         let change = |present: &Proxy| {
-            let mut next = present.without(&proxy.leaving);
+            let mut next = present.unexporting(&proxy.leaving, &self.record.borrow());
             next.imports.extend(imports.clone().map(|(name, _)| name.clone()));
             next
         };
@@ -63,7 +76,7 @@ impl Exports<'_> {
         // CloudFormation changes a stack for one caller at a time.
         let _turn = self.records.lock().await;
         if self.record.borrow().proxy().exports {
-            self.proxy().change(&|present| present.without(names)).await?;
+            self.proxy().change(&|present| present.unexporting(names, &self.record.borrow())).await?;
         }
         Ok(())
     }
@@ -78,7 +91,7 @@ impl Exports<'_> {
             later.extend(
                 proxy.arriving.iter().filter(|name| !cleans_up && !has.contains_key(name.as_str())).cloned(),
             );
-            present.publishing(proxy, &published).without(&later)
+            present.publishing(proxy, &published).without(&later).with_read_outputs(proxy, &published)
         };
         self.proxy().change(&change).await.map(drop)
     }

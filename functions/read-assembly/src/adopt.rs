@@ -1,6 +1,7 @@
 //! Reads the stacks that a run takes over from CloudFormation, and writes them as a cloud assembly.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
@@ -8,6 +9,7 @@ use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::foreign_readers::ReaderSearch;
 use cdkd_core::references::proxy;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackTreeIds;
@@ -48,29 +50,48 @@ pub(crate) async fn read_stacks(
         Ok::<_, Error>((key, found))
     });
     let found = try_concurrently(UNLIMITED, read).await?;
-    // These stacks are gone from CloudFormation when the run has ended, so what they import does not count.
+    // These stacks are gone from CloudFormation when the run has ended, so what they import or read does not count.
     let all_ids: Vec<String> = found.iter().flat_map(|(_, found)| found.ids()).collect();
     let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
+    let search = if found.iter().any(|(_, found)| found.has_outputs()) {
+        // The other half of the time is for the rest of this step.
+        let limit = invocation.left(Duration::ZERO) / 2;
+        invocation.cloudformation.search_readers(region, &all_ids, limit).await
+    } else {
+        ReaderSearch::default()
+    };
     let (mut stacks, mut adoption) = (BTreeMap::new(), Adoption::default());
     for (key, found) in found {
         let ids = found.ids();
         let (last_update, kept_outputs) = match found {
             Found::ToAdopt(mut stack) => {
-                let kept_outputs = outputs_in_use(invocation, &key, &stack, &adopted).await?;
+                let in_use = outputs_in_use(invocation, &key, &stack, &adopted).await?;
+                let read = search.outputs_of(&key, &stack)?;
                 stack.note_cloudformation();
-                if stack.exports.values().any(|output| kept_outputs.contains(output)) {
+                if !read.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
                     stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
                 }
-                adoption.warnings.extend(proxy_warning(&key, &kept_outputs));
+                adoption.warnings.extend(proxy_warning(&key, &in_use));
+                adoption.warnings.extend(read.warnings);
+                let kept_outputs = Vec::from_iter(&in_use | &read.names);
                 let last_update = stack.last_update;
                 adoption.stacks.insert(
                     key.clone(),
-                    AdoptedStack { kept_outputs: kept_outputs.clone(), ..stack.adopted() },
+                    AdoptedStack {
+                        kept_outputs: kept_outputs.clone(),
+                        read_outputs: read.names,
+                        ..stack.adopted()
+                    },
                 );
                 stacks.insert(key, *stack);
                 (Some(last_update), kept_outputs)
             }
-            Found::OnRecord(_, record) => (None, outputs_to_keep(invocation, &key, &record, &adopted).await?),
+            Found::OnRecord { record, mut outputs, .. } => {
+                let kept_outputs = outputs_to_keep(invocation, &key, &record, &adopted).await?;
+                outputs.retain(|name| !kept_outputs.contains(name));
+                search.check_unread(&key, &outputs)?;
+                (None, kept_outputs)
+            }
         };
         adoption.cloudformation_stacks.push(StackTreeIds {
             region: region.clone(),
@@ -85,15 +106,28 @@ pub(crate) async fn read_stacks(
 
 enum Found {
     ToAdopt(Box<StackDescription>),
-    /// An earlier run has put the stack on record. CloudFormation may still have these stacks.
-    OnRecord(Vec<String>, Box<Record>),
+    /// An earlier run has put the stack on record.
+    OnRecord {
+        /// The stacks that CloudFormation may still have.
+        ids: Vec<String>,
+        record: Box<Record>,
+        /// The names of the outputs, if CloudFormation still has the stack with its resources.
+        outputs: Vec<String>,
+    },
 }
 
 impl Found {
     fn ids(&self) -> Vec<String> {
         match self {
             Self::ToAdopt(stack) => stack.ids(),
-            Self::OnRecord(ids, _) => ids.clone(),
+            Self::OnRecord { ids, .. } => ids.clone(),
+        }
+    }
+
+    fn has_outputs(&self) -> bool {
+        match self {
+            Self::ToAdopt(stack) => stack.has_outputs(),
+            Self::OnRecord { outputs, .. } => !outputs.is_empty(),
         }
     }
 }
@@ -112,16 +146,17 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         return stack.map(Box::new).map(Found::ToAdopt).ok_or_else(missing);
     };
     let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
-    let is_other =
-        invocation.cloudformation.stack_id(region, name).await?.is_some_and(|known| known != stack_id);
-    if is_other && invocation.cloudformation.has_resources(region, name).await? {
+    let known_id = invocation.cloudformation.stack_id(region, name).await?;
+    let has_resources = known_id.is_some() && invocation.cloudformation.has_resources(region, name).await?;
+    if has_resources && known_id.is_some_and(|known| known != stack_id) {
         let message = format!("cdkd has deployed another stack {key} itself");
         return Err(Error::new(Code::CannotAdopt, message).hint("delete the one that you do not need"));
     }
     let nested = record.resources().filter(|(_, state)| state.resource_type() == NESTED);
     let nested = nested.map(|(_, state)| state.physical_id().to_owned());
     let ids = std::iter::once(stack_id).chain(nested).collect();
-    Ok(Found::OnRecord(ids, Box::new(record)))
+    let outputs = if has_resources { record.outputs().keys().cloned().collect() } else { Vec::new() };
+    Ok(Found::OnRecord { ids, record: Box::new(record), outputs })
 }
 
 /// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed.
@@ -147,7 +182,7 @@ async fn outputs_in_use(
     key: &RecordKey,
     stack: &StackDescription,
     adopted: &[&str],
-) -> Result<Vec<String>> {
+) -> Result<BTreeSet<String>> {
     let importers = invocation.cloudformation.importers(key, stack.all_exports()).await?;
     let importers = importers.without(|importer| adopted.contains(&importer.key.stack.as_str())).consumers;
     let of_nested = importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
@@ -166,10 +201,11 @@ async fn outputs_in_use(
     let read = template.iter().filter(|it| has_reader_role(it)).flat_map(|it| it.outputs.keys());
     let read = read.filter(|name| name.starts_with(READ_BY_OTHERS));
     let imported = importers.iter().filter_map(|importer| stack.exports.get(&importer.export));
-    Ok(imported.chain(read).cloned().collect::<BTreeSet<_>>().into_iter().collect())
+    Ok(imported.chain(read).cloned().collect())
 }
 
 /// Does the same as [`outputs_in_use`] for a stack that an earlier run has put on record. Only what the record protects can stay.
+/// It lists the outputs for which that run has found readers.
 async fn outputs_to_keep(
     invocation: &Invocation,
     key: &RecordKey,
@@ -182,18 +218,19 @@ async fn outputs_to_keep(
     };
     let mut kept = outputs_in_use(invocation, key, &stack, adopted).await?;
     kept.retain(|name| record.proxy().exports || stack.exports.values().all(|exported| exported != name));
+    kept.extend(record.proxy_outputs());
     match kept.iter().find(|name| record.is_secret_output(name)) {
         Some(name) => Err(secret_in_use(&key.to_string(), name)),
-        None => Ok(kept),
+        None => Ok(Vec::from_iter(kept)),
     }
 }
 
 /// Says so if a part of a stack stays in CloudFormation.
-fn proxy_warning(key: &RecordKey, kept_outputs: &[String]) -> Option<String> {
+fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<String> {
     (!kept_outputs.is_empty()).then(|| {
         format!(
             "CloudFormation keeps a proxy stack of {key}, because others use its outputs {}",
-            kept_outputs.join(", ")
+            Vec::from_iter(kept_outputs.iter().cloned()).join(", ")
         )
     })
 }

@@ -13,7 +13,7 @@ def install() -> None:
                    exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, lambda_versions,
                    lingering, macros, provisioners, quotas, rds, recent, rest_apis, signatures,
                    rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
-                   sts, waits)
+                   stack_outputs, sts, waits)
 
     speed.install()
     provisioners.install()
@@ -40,6 +40,7 @@ def install() -> None:
     cloudformation.install()
     macros.install()
     exports.install()
+    stack_outputs.install()
     stack_policy.install()
     rollback_triggers.install()
     codebuild.install()

@@ -8,6 +8,7 @@
 
 mod accounts;
 mod adopt;
+mod adopted_outputs;
 mod approval;
 mod assets;
 mod bootstrap;

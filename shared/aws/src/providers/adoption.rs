@@ -50,7 +50,7 @@ use crate::{settings, system};
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 8;
 /// What CloudFormation shows in the place of a secret parameter.
-const HIDDEN: &str = "****";
+pub(crate) const HIDDEN: &str = "****";
 /// The time between two polls of a change set.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -195,7 +195,7 @@ impl CloudFormation {
     /// them. `updated` has the stacks that this invocation has updated. Without a `last_update`, the stack is on record, and has to
     /// be as an earlier adoption left it.
     ///
-    /// The outputs that stay get literal values in the same update. If CloudFormation refuses that, the stack is as before.
+    /// The exports that stay get literal values in the same update. If CloudFormation refuses that, the stack is as before.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses the update, or cannot finish it.
@@ -222,8 +222,10 @@ impl CloudFormation {
             }
             // Somebody may have set a policy since the stack was read.
             check_policy(&client, &stack, is_retained(&template)).await?;
-            let kept =
+            let mut kept =
                 kept(&stack, if stack_id == root && last_update.is_some() { kept_outputs } else { &[] });
+            // CloudFormation lets any other output change later.
+            kept.outputs.retain(|_, output| output.export.is_some());
             let literal = with_literals(
                 &template,
                 kept.outputs.iter().map(|(name, it)| (name.as_str(), it.value.as_str())),
@@ -578,6 +580,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
             notification_arns: stack.notification_arns().to_vec(),
             role: stack.role_arn.clone(),
+            outputs: stack.outputs().iter().filter_map(|it| it.output_key.clone()).collect(),
             exports: exports.collect(),
             rollback_triggers,
             nested: try_concurrently(UNLIMITED, nested).await?.into_iter().collect(),
@@ -660,7 +663,7 @@ async fn template(client: &Client, stack_id: &str) -> Result<Value> {
 }
 
 /// Parses a template in JSON or YAML. CloudFormation returns it as it was written.
-fn parsed(text: String) -> Result<Value, String> {
+pub(crate) fn parsed(text: String) -> Result<Value, String> {
     let json = yaml::to_json(to_utf8(text.into_bytes())).map_err(|error| error.message().to_owned())?;
     serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
 }

@@ -1,6 +1,6 @@
 //! Writes stacks that exist as a cloud assembly, so that a run can take them over from CloudFormation, or deploy them again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,8 @@ pub struct StackDescription {
     pub role: Option<String>,
     /// When CloudFormation has last updated the stack, in milliseconds since 1970, or 0 if it has only created it.
     pub last_update: i64,
+    /// The names of the outputs that CloudFormation shows.
+    pub outputs: Vec<String>,
     /// The names that the stack exports, each with the name of its output.
     pub exports: BTreeMap<String, String>,
     /// The alarms that make CloudFormation roll an update back.
@@ -51,6 +53,7 @@ impl StackDescription {
             stack_id: self.stack_id.clone(),
             resources,
             kept_outputs: Vec::new(),
+            read_outputs: BTreeSet::new(),
             rollback_triggers: self.rollback_triggers.clone(),
         }
     }
@@ -59,6 +62,11 @@ impl StackDescription {
     pub fn ids(&self) -> Vec<String> {
         let nested = self.nested.values().flat_map(Self::ids);
         std::iter::once(self.stack_id.clone()).chain(nested).collect()
+    }
+
+    /// Whether the stack or one of its nested stacks has outputs.
+    pub fn has_outputs(&self) -> bool {
+        !self.outputs.is_empty() || self.nested.values().any(Self::has_outputs)
     }
 
     /// Returns the names that the stack and its nested stacks export.
@@ -149,6 +157,9 @@ pub struct AdoptedStack {
     /// The outputs that stay in CloudFormation, because others use them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
+    /// Those of them that stacks of CloudFormation read with `Fn::GetStackOutput`, or may read.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub read_outputs: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
 }
@@ -170,6 +181,7 @@ mod tests {
             termination_protection: true,
             notification_arns: Vec::new(),
             last_update: 0,
+            outputs: vec!["X".into()],
             exports: [("x".into(), "X".into())].into(),
             rollback_triggers: None,
             resources: resources.collect(),

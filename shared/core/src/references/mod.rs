@@ -11,7 +11,8 @@
 //! wherever it is by now.
 //!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
-//! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part.
+//! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part,
+//! and [`foreign_readers`] finds its stacks that read outputs.
 //!
 //! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
 
@@ -19,6 +20,7 @@ pub mod dependents;
 pub mod export_state;
 pub mod exports;
 pub mod extract;
+pub mod foreign_readers;
 pub mod holds;
 mod identities;
 pub mod imported;

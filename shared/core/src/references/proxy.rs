@@ -1,5 +1,5 @@
 //! A proxy stack stands for a stack of cdkd in CloudFormation, under the same name. It has no resources of the app: only
-//! exports as literal values, and imports (`docs/proxy-stacks.md`).
+//! exports and outputs as literal values, and imports (`docs/proxy-stacks.md`).
 //!
 //! An export leaves the proxy stack before its resource is touched, and enters it after it is on record. CloudFormation refuses
 //! to remove an export that a stack imports, so it decides every race with its own stacks.
@@ -22,6 +22,8 @@ use crate::template::account_readers::{READ_BY_OTHERS, has_reader_role};
 
 /// The field in the metadata of a template with which an app asks for a proxy stack.
 pub const REQUEST: &str = "cdkd:proxy-stack";
+/// What a message says about the end of a proxy stack that an adoption has left.
+pub(super) const HOW_TO_END: &str = "the metadata `cdkd:proxy-stack` with `exports: false` ends that";
 /// The field in the metadata of a proxy stack that has the state prefix of its installation.
 const MARK: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.
@@ -208,6 +210,29 @@ impl Proxy {
         next
     }
 
+    /// Does the same as [`Self::without`], but keeps the outputs that stacks of CloudFormation may read. `root` is the record.
+    #[must_use]
+    pub fn unexporting(&self, exports: &[String], root: &Record) -> Self {
+        let mut next = self.without(exports);
+        for name in root.proxy_outputs() {
+            let Some(output) = self.outputs.get(&name) else { continue };
+            next.outputs.entry(name).or_insert_with(|| ProxyOutput { export: None, ..output.clone() });
+        }
+        next
+    }
+
+    /// Adds the current values of the outputs that stacks of CloudFormation may read, without secrets. The record of the root
+    /// comes first.
+    #[must_use]
+    pub fn with_read_outputs(mut self, plan: &ProxyPlan, records: &[&Record]) -> Self {
+        let Some(root) = records.first().filter(|_| plan.settings.exports) else { return self };
+        let read = root.proxy_outputs();
+        for (name, value) in plain(root, root.outputs()).filter(|(name, _)| read.contains(name)) {
+            self.outputs.entry(name).or_insert(ProxyOutput { value, export: None });
+        }
+        self
+    }
+
     /// Returns the content with what the records of a tree publish now, without secrets. That of the root comes first.
     #[must_use]
     pub fn publishing(&self, plan: &ProxyPlan, records: &[&Record]) -> Self {
@@ -231,7 +256,7 @@ impl Proxy {
                 outputs.entry(key).or_insert(ProxyOutput { value, export: None });
             }
         }
-        Self { outputs, imports: self.imports.clone() }
+        Self { outputs, imports: self.imports.clone() }.with_read_outputs(plan, records)
     }
 
     /// Returns the content after a rollback. Without a revision that says so, nothing of the records is published: another tool may have
@@ -323,6 +348,21 @@ mod tests {
         assert_eq!(Proxy::of_template(&template), proxy);
         let released = proxy.template_with("cdkd", &json!({ "Resources": { "Q": {} } }));
         assert!(!is_proxy(&released) && Proxy::of_template(&released) == proxy);
+    }
+
+    #[test]
+    fn e43_a_read_output_outlasts_its_export_and_goes_with_the_setting() {
+        let outputs = json!({ "Out": "o", "X": "o", "Read": "r", "Unread": "u", "Secret": "{{resolve:ssm-secure:/p}}" });
+        let read = json!(["Out", "Read", "Secret", "Removed"]);
+        let mut root = record("P", json!({ "outputs": outputs, "exportNames": ["X"], "proxyOutputs": read }));
+        let proxy = Proxy::default().publishing(&plan(&[("X", "Out")]), &[&root]);
+        assert_eq!(proxy.outputs.keys().collect::<Vec<_>>(), ["Out", "Read"]);
+        let opened = proxy.unexporting(&["X".to_owned()], &root);
+        assert_eq!(opened.outputs["Out"], ProxyOutput { value: "o".into(), export: None });
+
+        assert!(proxy.publishing(&ProxyPlan::default(), &[&root]).is_empty());
+        root.set_proxy(ProxySettings::default());
+        assert!(root.proxy_outputs().is_empty());
     }
 
     #[test]

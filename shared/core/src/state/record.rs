@@ -74,6 +74,8 @@ pub struct Record {
     /// By export, where the imported values come from that the resources may have.
     pub(super) holds: Field<Verbatim<Provenances>>,
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
+    /// In a root, the outputs that the proxy stack has beside its exports, because stacks of CloudFormation may read them.
+    pub(super) proxy_outputs: List<String>,
     #[serde(deserialize_with = "Field::strict")]
     pending_deletes: List<StoredDelete>,
     deploy: Field<Verbatim<Deploy>>,
@@ -211,6 +213,7 @@ impl Record {
             exposed: Field::Absent,
             holds: Field::Absent,
             proxy_stack: Field::Absent,
+            proxy_outputs: Field::Absent,
             pending_deletes: Field::Absent,
             deploy: Field::Absent,
             destroying: Field::Absent,

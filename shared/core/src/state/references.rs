@@ -256,6 +256,18 @@ impl Record {
 
     pub fn set_proxy(&mut self, settings: ProxySettings) {
         self.proxy_stack.set(settings.has_any().then(|| settings.into()));
+        if !settings.exports {
+            self.proxy_outputs.set(None);
+        }
+    }
+
+    /// Returns the outputs that stacks of CloudFormation may read. They stay in the proxy stack as long as it has the exports.
+    pub fn proxy_outputs(&self) -> BTreeSet<String> {
+        self.proxy_outputs.items().cloned().collect()
+    }
+
+    pub fn set_proxy_outputs(&mut self, names: BTreeSet<String>) {
+        self.proxy_outputs.set_items(names);
     }
 
     /// Whether the value of an output contains a secret, or a mask in the place of one.

@@ -48,7 +48,7 @@ fn complete() -> Value {
         "cfnImports": [{"exportName": "E", "sourceRegion": "us-east-1"}],
         "exportNames": ["O"], "withdrawing": {}, "superseded": {"O": ["p"]}, "claims": [], "retired": {"R": ["Q"]},
         "origins": {"O": [{"value": "00", "resources": {"11": []}}]}, "exposed": ["11"], "holds": {"E": [{"partial": true}]},
-        "proxyStack": {"exports": true}, "pendingDeletes": [pending], "lastModified": 1,
+        "proxyStack": {"exports": true}, "proxyOutputs": ["O"], "pendingDeletes": [pending], "lastModified": 1,
         "deploy": {
             "stackId": "id", "deployed": true, "parameters": {"P": "p"}, "tags": {"T": "t"}, "terminationProtection": true,
             "role": "arn:aws:iam::123456789012:role/r", "builtOn": {"E": "00"}, "acceptedChanges": true,

@@ -131,6 +131,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
         "lambda" if request.uri().contains(REVIEWER) => {
             response(200, json!({ "allow": false }).to_string(), &[])
         }
+        "ec2" => response(200, super::ec2::answer(&form(body)), &[]),
         "sns" => {
             response(200, xml(&json!({ "PublishResponse": { "PublishResult": { "MessageId": "1" } } })), &[])
         }

@@ -4,6 +4,7 @@
 
 pub mod cloud;
 pub mod cloudformation;
+mod ec2;
 pub mod faults;
 pub mod http;
 pub mod lambda;

@@ -6,6 +6,7 @@ pub mod going_back;
 pub mod intent;
 pub mod moves;
 pub mod proxy;
+mod read_outputs;
 pub mod repeat;
 pub mod retirement;
 pub mod role;

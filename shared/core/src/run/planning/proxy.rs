@@ -8,7 +8,7 @@ use crate::references::proxy::{self, ProxyPlan};
 use crate::run::steps::resolve::{Planned, UnplannedStack, before};
 use crate::template::Template;
 
-fn is_secret(entry: &OutputEntry) -> bool {
+pub(super) fn is_secret(entry: &OutputEntry) -> bool {
     !entry.value.secrets().is_empty()
         || entry.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
 }
@@ -38,6 +38,8 @@ impl UnplannedStack {
                 "stacks of CloudFormation cannot import `{name}` from {key}, because it contains a secret"
             )
         }));
+        let of_readers = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
+        planned.plan.warnings.extend(of_readers);
         planned.plan.proxy = Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..plan });
         Ok(())
     }

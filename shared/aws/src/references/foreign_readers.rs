@@ -1,0 +1,134 @@
+//! Searches the templates of CloudFormation in all regions for [reads of outputs](cdkd_core::references::foreign_readers).
+//!
+//! Sources: AWS CloudFormation API Reference, `DescribeStacks` and `GetTemplate`; Amazon EC2 API Reference, `DescribeRegions`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::{Parameter, Stack, StackStatus, TemplateStage};
+use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::foreign_readers::{ForeignRead, ForeignStack, ReaderSearch};
+
+use super::cloudformation::{CloudFormation, is_missing};
+use crate::clients::failure::Failure;
+use crate::clients::{self, ec2};
+use crate::providers::adoption::{HIDDEN, parsed};
+use crate::system;
+use crate::tasks::{UNLIMITED, concurrently};
+
+/// How many templates of one region are read at the same time.
+const IN_FLIGHT: usize = 4;
+/// The stacks with these statuses have no resources, and will get none from their templates.
+const EMPTY: [StackStatus; 3] =
+    [StackStatus::DeleteComplete, StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
+
+impl CloudFormation {
+    /// Returns what the stacks of the account read, except those with the ARNs in `ignored`. The region `home` is searched even if
+    /// the others cannot be listed. What cannot be read within the time `limit` is a gap in the result, and no error.
+    pub fn search_readers<'f>(
+        &'f self,
+        home: &'f Region,
+        ignored: &'f [String],
+        limit: Duration,
+    ) -> Pending<'f, ReaderSearch> {
+        Box::pin(async move {
+            let began = system::now();
+            let mut search = ReaderSearch::default();
+            let mut regions = BTreeSet::from([home.clone()]);
+            match system::timeout(limit / 2, self.enabled_regions(home)).await {
+                Ok(Ok(enabled)) => regions.extend(enabled),
+                Ok(Err(error)) => search.gaps.push(error.message().to_owned()),
+                Err(_) => search.gaps.push("EC2 has not listed the regions in time".to_owned()),
+            }
+            let left = limit.saturating_sub(system::since(began));
+            let searches = regions.iter().map(|region| async move {
+                let found = system::timeout(left, self.search_region(region, ignored)).await;
+                found.unwrap_or_else(|_| gap(format!("no time was left to read the templates in {region}")))
+            });
+            for found in concurrently(UNLIMITED, searches).await {
+                search.extend(found);
+            }
+            search
+        })
+    }
+
+    async fn enabled_regions(&self, home: &Region) -> Result<Vec<Region>> {
+        let listed =
+            ec2::describe(&self.aws.config, home, "DescribeRegions", &[], &["regionInfo", "item"]).await?;
+        listed.iter().filter_map(|region| region.get("regionName")).map(|name| name.parse()).collect()
+    }
+
+    async fn search_region(&self, region: &Region, ignored: &[String]) -> ReaderSearch {
+        let client = &Client::new(&clients::retrying(&self.aws.config, region));
+        let listed = client.describe_stacks().into_paginator().items().send().try_collect().await;
+        let stacks: Vec<Stack> = match listed {
+            Ok(stacks) => stacks,
+            Err(error) => {
+                return gap(format!(
+                    "the stacks in {region} cannot be listed ({})",
+                    Failure::of(&error).code
+                ));
+            }
+        };
+        let counts = |stack: &&Stack| {
+            let is_ignored = ignored.iter().any(|id| stack.stack_id() == Some(id));
+            !is_ignored && stack.stack_status().is_none_or(|status| !EMPTY.contains(status))
+        };
+        let reads = stacks.iter().filter(counts).map(|stack| async move {
+            self.reads_of(client, region, stack).await.map_err(|why| {
+                let name = stack.stack_name().unwrap_or_default();
+                format!("the template of {name} ({region}) cannot be read ({why})")
+            })
+        });
+        let mut search = ReaderSearch::default();
+        for found in concurrently(IN_FLIGHT, reads).await {
+            match found {
+                Ok(reads) => search.reads.extend(reads),
+                Err(gap) => search.gaps.push(gap),
+            }
+        }
+        search
+    }
+
+    /// Returns the reads of one stack, or why they are not known.
+    async fn reads_of(
+        &self,
+        client: &Client,
+        region: &Region,
+        stack: &Stack,
+    ) -> Result<Vec<ForeignRead>, String> {
+        let request = client.get_template().set_stack_name(stack.stack_id.clone());
+        let response = request.template_stage(TemplateStage::Processed).send().await;
+        let text = match response.map_err(|error| Failure::of(&error)) {
+            Ok(response) => response.template_body.unwrap_or_default(),
+            Err(failure) if is_missing(&failure) => return Ok(Vec::new()),
+            Err(failure) => return Err(failure.code),
+        };
+        if !ForeignStack::may_read(&text) {
+            return Ok(Vec::new());
+        }
+        let key = RecordKey::parse(stack.stack_name().unwrap_or_default(), region.as_str());
+        let reader = ForeignStack {
+            account: &self.settings.account,
+            key: key.map_err(|error| error.message().to_owned())?,
+            // The error of the parser may quote the template.
+            template: parsed(text).map_err(|_| "it has an unknown form")?,
+            parameters: stack.parameters().iter().filter_map(visible).collect(),
+        };
+        Ok(reader.reads())
+    }
+}
+
+fn gap(reason: String) -> ReaderSearch {
+    ReaderSearch { reads: Vec::new(), gaps: vec![reason] }
+}
+
+/// Returns the name and the value of a parameter, unless CloudFormation hides the value.
+fn visible(parameter: &Parameter) -> Option<(String, String)> {
+    let value =
+        parameter.resolved_value().or(parameter.parameter_value()).filter(|value| *value != HIDDEN)?;
+    Some((parameter.parameter_key()?.to_owned(), value.to_owned()))
+}

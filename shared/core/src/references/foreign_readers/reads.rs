@@ -1,0 +1,143 @@
+//! Finds the calls of `Fn::GetStackOutput` in a template that CloudFormation has deployed.
+//!
+//! The template may use anything that CloudFormation accepts, also what cdkd would refuse. So it is not parsed as one of an app:
+//! conditions count as true, and an argument that is more than text, parameters and mappings counts as unknown.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::name::{Account, RecordKey};
+
+const FUNCTION: &str = "Fn::GetStackOutput";
+
+/// A stack that CloudFormation manages.
+#[derive(Clone, Debug)]
+pub struct ForeignStack<'s> {
+    pub account: &'s Account,
+    pub key: RecordKey,
+    /// The template after its macros.
+    pub template: Value,
+    /// The values of the parameters, without the hidden ones.
+    pub parameters: BTreeMap<String, String>,
+}
+
+/// A call of `Fn::GetStackOutput`. An argument is `None` if its value is not known.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForeignRead {
+    pub reader: RecordKey,
+    pub stack: Option<String>,
+    pub region: Option<String>,
+    pub output: Option<String>,
+}
+
+impl ForeignRead {
+    pub(super) fn may_name(&self, key: &RecordKey, output: &str) -> bool {
+        self.stack.as_deref().is_none_or(|name| name == key.stack.as_str())
+            && self.region.as_deref().is_none_or(|name| name == key.region.as_str())
+            && self.output.as_deref().is_none_or(|name| name == output)
+    }
+
+    pub(super) const fn is_certain(&self) -> bool {
+        self.stack.is_some() && self.region.is_some() && self.output.is_some()
+    }
+}
+
+/// Returns the name of a stack that is given by its name or by its ARN.
+pub(super) fn stack_name(name_or_arn: &str) -> &str {
+    name_or_arn.split('/').nth(1).unwrap_or(name_or_arn)
+}
+
+impl ForeignStack<'_> {
+    /// Whether the text of a template has to be parsed at all.
+    pub fn may_read(text: &str) -> bool {
+        // YAML has the short form `!GetStackOutput`.
+        text.contains("GetStackOutput")
+    }
+
+    /// Returns what the stack may read in its own account.
+    pub fn reads(&self) -> Vec<ForeignRead> {
+        let mut reads = Vec::new();
+        let mut waiting = vec![&self.template];
+        while let Some(value) = waiting.pop() {
+            match value {
+                Value::Object(members) => {
+                    reads.extend(members.get(FUNCTION).and_then(|arguments| self.read(arguments)));
+                    waiting.extend(members.values());
+                }
+                Value::Array(items) => waiting.extend(items),
+                _ => {}
+            }
+        }
+        reads
+    }
+
+    /// Returns `None` for a read in another account.
+    fn read(&self, arguments: &Value) -> Option<ForeignRead> {
+        let role = self.text(&arguments["RoleArn"]);
+        let account = role.as_deref().and_then(|arn| arn.split(':').nth(4));
+        if account.is_some_and(|account| account != self.account.as_str()) {
+            return None;
+        }
+        let region = match arguments.get("Region") {
+            Some(given) if given["Ref"] != "AWS::NoValue" => self.text(given),
+            _ => Some(self.key.region.to_string()),
+        };
+        Some(ForeignRead {
+            reader: self.key.clone(),
+            stack: self.text(&arguments["StackName"]).map(|name| stack_name(&name).to_owned()),
+            region: region.map(|name| name.to_ascii_lowercase()),
+            output: self.text(&arguments["OutputName"]),
+        })
+    }
+
+    /// Evaluates an expression, if its value is known without the resources.
+    fn text(&self, expression: &Value) -> Option<String> {
+        if let Some(text) = expression.as_str() {
+            return (!text.contains("{{resolve:")).then(|| text.to_owned());
+        }
+        let (function, argument) = expression.as_object()?.iter().next()?;
+        match function.as_str() {
+            "Ref" => self.variable(argument.as_str()?),
+            "Fn::Sub" if argument.is_string() => self.substitute(argument, &Value::Null),
+            "Fn::Sub" => self.substitute(&argument[0], &argument[1]),
+            "Fn::Join" => {
+                let items = argument[1].as_array()?.iter();
+                let texts: Option<Vec<String>> = items.map(|item| self.text(item)).collect();
+                Some(texts?.join(argument[0].as_str()?))
+            }
+            "Fn::FindInMap" => {
+                let mapping = &self.template["Mappings"][self.text(&argument[0])?];
+                let entry = &mapping[self.text(&argument[1])?];
+                entry[self.text(&argument[2])?].as_str().map(str::to_owned)
+            }
+            _ => None,
+        }
+    }
+
+    fn substitute(&self, pattern: &Value, variables: &Value) -> Option<String> {
+        let pattern = self.text(pattern)?;
+        let mut pieces = pattern.split("${");
+        let mut text = pieces.next()?.to_owned();
+        for piece in pieces {
+            let (name, rest) = piece.split_once('}')?;
+            let value = match variables.get(name) {
+                Some(expression) => self.text(expression),
+                None => self.variable(name),
+            };
+            text.push_str(&value?);
+            text.push_str(rest);
+        }
+        Some(text)
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        match name {
+            "AWS::AccountId" => Some(self.account.to_string()),
+            "AWS::Partition" => Some(self.key.region.partition().name.to_owned()),
+            "AWS::Region" => Some(self.key.region.to_string()),
+            "AWS::StackName" => Some(self.key.stack.to_string()),
+            _ => self.parameters.get(name).cloned(),
+        }
+    }
+}

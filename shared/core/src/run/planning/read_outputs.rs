@@ -1,0 +1,53 @@
+//! Warns of a deploy that takes away what [stacks of CloudFormation read](crate::references::foreign_readers) from a proxy stack.
+
+use super::proxy::is_secret;
+use crate::error::Result;
+use crate::plan::Plan;
+use crate::references::exports::OutputEntries;
+use crate::references::removed::RemovedResources;
+use crate::run::steps::resolve::UnplannedStack;
+use crate::state::ProxySettings;
+
+impl UnplannedStack {
+    /// Returns one warning for each such output. `listing` is what the root stack will publish, and `settings` are those of its proxy
+    /// stack after the deploy.
+    pub(super) fn warnings_about_read_outputs(
+        &self,
+        plan: &Plan,
+        listing: &OutputEntries,
+        settings: ProxySettings,
+    ) -> Result<Vec<String>> {
+        let read = self.record.proxy_outputs();
+        if read.is_empty() {
+            return Ok(Vec::new());
+        }
+        let tree = self.tree()?;
+        let root = tree.stack("")?;
+        let references = listing.references(&root.template.output_references(&root.conditions));
+        let removed = RemovedResources::of(plan.steps(), &self.record);
+        let doubtful = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
+        let at_risk = RemovedResources::of_steps(doubtful, &self.record);
+
+        let mut warnings = Vec::new();
+        for (name, value) in self.record.outputs().iter().filter(|(name, _)| read.contains(*name)) {
+            let named = |resources: &RemovedResources| {
+                resources.named((value, None), references.of(name)).map(str::to_owned)
+            };
+            let fate = match listing.entries.get(name) {
+                None => "is removed".to_owned(),
+                Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,
+                Some(entry) if is_secret(entry) || !settings.exports => "leaves the proxy stack".to_owned(),
+                Some(_) => match (named(&removed), named(&at_risk)) {
+                    (Some(id), _) => format!("names `{id}`, which is replaced or deleted"),
+                    (None, Some(id)) => format!("names `{id}`, which may be replaced"),
+                    (None, None) => continue,
+                },
+            };
+            warnings.push(format!(
+                "the output `{name}` of {} {fate}; stacks of CloudFormation may read it, and keep the old value until they are updated",
+                self.key()
+            ));
+        }
+        Ok(warnings)
+    }
+}
