@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::differences::{Difference, differences, is_same};
 use super::names::{self, KnownResources};
+use super::secrets::{self, Plaintexts};
 use super::stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Reader, ResourceView, StackView,
 };
@@ -134,7 +135,9 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         readers: around.readers.clone(),
         dependents: around.dependents.clone(),
         needs_saved_plan: around.needs_saved_plan,
+        plaintexts: Plaintexts::default(),
     };
+    secrets::mask_view(&mut view, plan);
     names::add(&mut view, around);
     view
 }

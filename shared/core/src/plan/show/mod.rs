@@ -1,6 +1,6 @@
 //! Shows a plan to people: as a [`StackView`], and as text that is made from such views alone.
 //!
-//! Both contain stored forms, so a secret is its dynamic reference or a mask. They contain no time and no
+//! Both contain stored forms, so a secret is its dynamic reference or a mask, and its earlier value is a mask. They contain no time and no
 //! execution, so equal plans give equal bytes.
 
 pub mod approval;
@@ -11,6 +11,7 @@ mod names;
 mod outsiders;
 mod page;
 mod right;
+mod secrets;
 mod stack_view;
 mod summary;
 mod text;
@@ -22,6 +23,7 @@ pub use differences::{Difference, differences};
 pub use markdown::{failure_as_markdown, markdown};
 pub use names::{KnownResources, name_imports};
 pub use page::page;
+pub use secrets::{Plaintexts, mask_earlier_secrets, mask_secrets};
 pub use stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Place, Reader, ReaderEffect, ResourceView,
     StackView,

@@ -7,6 +7,7 @@ use regex_lite::{Captures, Regex};
 use serde_json::{Value, json};
 
 use super::build::Around;
+use super::secrets;
 use super::stack_view::StackView;
 use crate::assembly::automatic_output;
 use crate::name::RecordKey;
@@ -85,7 +86,7 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
             right.gained = Some(gained);
         }
     }
-    for output in view.outputs.iter_mut().chain(view.exports.iter_mut().map(|export| &mut export.output)) {
+    for output in view.published_mut() {
         output.holds = automatic_output::in_words(&output.name, paths);
     }
     replace_unknown(view, OF_RESOURCE.as_ref(), &|found| {
@@ -97,9 +98,13 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
 pub fn name_imports(views: &mut [StackView]) {
     let mut published = BTreeMap::<String, String>::new();
     for view in views {
+        let unnamed = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
         replace_unknown(view, OF_STACK.as_ref(), &|found| {
             published.get(&found[1]).cloned().unwrap_or_else(|| found[0].to_owned())
         });
+        if let Some(unnamed) = unnamed {
+            secrets::mask_imported(view, &unnamed);
+        }
         let Ok(root) = RecordKey::parse(&view.stack, &view.region) else {
             continue;
         };

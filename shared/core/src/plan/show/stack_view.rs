@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::differences::Difference;
+use super::secrets::Plaintexts;
 use crate::plan::Operation;
 use crate::plan::rights::{Right, StatementChange};
 use crate::state::ResourceLocation;
@@ -60,6 +61,9 @@ pub struct StackView {
     /// Whether the installation changes this stack only by a saved plan.
     #[serde(skip_serializing_if = "Not::not")]
     pub needs_saved_plan: bool,
+    /// The earlier values that are masked in this view, until [`mask_secrets`](super::mask_secrets) has masked them in the others.
+    #[serde(skip)]
+    pub plaintexts: Plaintexts,
 }
 
 /// What a step does to its resource.
@@ -218,6 +222,10 @@ impl StackView {
     /// Returns the changing outputs and exports together.
     pub fn published(&self) -> impl Iterator<Item = &OutputView> {
         self.outputs.iter().chain(self.exports.iter().map(|export| &export.output))
+    }
+
+    pub(super) fn published_mut(&mut self) -> impl Iterator<Item = &mut OutputView> {
+        self.outputs.iter_mut().chain(self.exports.iter_mut().map(|export| &mut export.output))
     }
 
     fn setting(&self, path: &str) -> Option<&Difference> {

@@ -1,0 +1,285 @@
+//! Finds the values on record that a plan turns into secrets, by comparing what a place holds before and after it.
+//!
+//! Nothing says which value a reference stands for. So a value counts if a secret may have taken its place.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::{Map, Value};
+
+use super::pieces::{Pieces, has_secret};
+use crate::value::{MASK, same};
+
+/// A shorter text, such as `1` or `dev`, is masked only where it has become a secret. Elsewhere it is most likely something else.
+const SHORTEST_VALUE: usize = 4;
+/// A shorter text is not searched for inside of other texts.
+const SHORTEST_PART: usize = 6;
+/// The fields by which the items of a list, such as tags or environment variables, are told apart.
+const NAMING_FIELDS: [&str; 4] = ["Name", "Key", "name", "key"];
+/// The characters that separate the parts of an address, a command line or a connection string.
+const SEPARATORS: &str = ":/@;=,&?\"'{}[]";
+
+/// Earlier values in plain text that are masked wherever they stand.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Plaintexts(BTreeSet<String>);
+
+impl fmt::Debug for Plaintexts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} plaintexts", self.0.len())
+    }
+}
+
+impl Plaintexts {
+    fn add(&mut self, text: &str) {
+        if text.chars().count() < SHORTEST_VALUE || ["true", "false"].contains(&text) || has_secret(text) {
+            return;
+        }
+        self.0.insert(text.to_owned());
+        // In a text that is JSON, quotes and line breaks are escaped.
+        let quoted = Value::from(text).to_string();
+        self.0.extend(quoted.get(1..quoted.len() - 1).map(str::to_owned));
+    }
+
+    pub(super) fn extend(&mut self, others: &Self) {
+        self.0.extend(others.0.iter().cloned());
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Masks the plaintexts in all texts and numbers of a value.
+    pub(super) fn mask(&self, value: &mut Value) {
+        each_scalar(value, &mut |scalar| match scalar {
+            Value::String(text) => self.mask_text(text),
+            Value::Number(number) if self.0.contains(number.as_str()) => *scalar = MASK.into(),
+            _ => {}
+        });
+    }
+
+    /// Masks the plaintexts in a text. Its references stay, although one may have an earlier password such as `password` in it.
+    pub(super) fn mask_text(&self, text: &mut String) {
+        if self.0.contains(text) {
+            MASK.clone_into(text);
+            return;
+        }
+        let is_part = |part: &&String| part.chars().count() >= SHORTEST_PART && text.contains(part.as_str());
+        let mut parts: Vec<&String> = self.0.iter().filter(is_part).collect();
+        // A plaintext may contain another one, and the rest of it must not be left.
+        parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
+        for part in parts {
+            *text = Pieces::of(text).with_literals(|literal| literal.replace(part.as_str(), MASK));
+        }
+    }
+}
+
+/// What has become a secret in one resource, or in the settings or outputs of one stack.
+#[derive(Default)]
+pub(super) struct EarlierSecrets {
+    /// The texts of the values that are masked in what this place held before, however short they are.
+    here: BTreeSet<String>,
+    pub everywhere: Plaintexts,
+}
+
+impl EarlierSecrets {
+    /// Adds the parts of `before` whose place a secret has in `after`.
+    pub fn compare(&mut self, before: &Value, after: &Value) {
+        if !contains_secret(after) {
+            return;
+        }
+        let mut comparison = Comparison { found: self, removed: Vec::new(), has_new_secret: false };
+        comparison.values(before, after);
+        // A value that is removed in one property may be the secret that is new in another one.
+        if comparison.has_new_secret {
+            for value in comparison.removed {
+                self.here.extend(possible_secrets(&value));
+            }
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.here.is_empty()
+    }
+
+    /// Masks a value from before the plan.
+    pub fn mask(&self, before: &mut Value) {
+        if self.is_empty() {
+            return;
+        }
+        each_scalar(before, &mut |scalar| {
+            if text_of(scalar).is_some_and(|text| self.here.contains(&text)) {
+                *scalar = MASK.into();
+            }
+        });
+    }
+
+    /// Adds a whole value.
+    fn add(&mut self, text: String) {
+        self.everywhere.add(&text);
+        self.here.insert(text);
+    }
+}
+
+struct Comparison<'f> {
+    found: &'f mut EarlierSecrets,
+    /// The values that have no counterpart afterwards.
+    removed: Vec<Value>,
+    /// Whether a secret has no counterpart before.
+    has_new_secret: bool,
+}
+
+impl Comparison<'_> {
+    fn values(&mut self, before: &Value, after: &Value) {
+        match (before, after) {
+            _ if same(before, after) => {}
+            (Value::Object(before), Value::Object(after)) => self.objects(before, after),
+            (Value::Array(before), Value::Array(after)) => self.lists(before, after),
+            (Value::String(before), Value::String(after)) => self.texts(before, after),
+            _ if contains_secret(after) => self.other_forms(before, after),
+            _ => {}
+        }
+    }
+
+    fn objects(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
+        let added = after.iter().filter(|(key, _)| !before.contains_key(*key)).map(|(_, value)| value);
+        let new_secrets: Vec<&Value> = added.filter(|value| contains_secret(value)).collect();
+        self.has_new_secret |= !new_secrets.is_empty();
+        for (key, old) in before {
+            match after.get(key) {
+                Some(new) => self.values(old, new),
+                None if new_secrets.is_empty() => self.removed.push(old.clone()),
+                None => self.renamed(old, &new_secrets),
+            }
+        }
+    }
+
+    /// Pairs the items that are equal or have the same name. Each other item may have become any of the new ones with a secret.
+    fn lists(&mut self, before: &[Value], after: &[Value]) {
+        let mut old: Vec<&Value> = before.iter().collect();
+        let mut new: Vec<&Value> = after.iter().collect();
+        for is_pair in [same, have_same_name] {
+            old.retain(|item| {
+                let Some(at) = new.iter().position(|other| is_pair(item, other)) else { return true };
+                self.values(item, new.remove(at));
+                false
+            });
+        }
+        if !new.iter().any(|item| contains_secret(item)) && old.len() > new.len() {
+            self.removed.extend(old.iter().map(|item| (*item).clone()));
+        }
+        new.retain(|item| contains_secret(item));
+        self.has_new_secret |= new.len() > old.len();
+        for item in old {
+            for candidate in &new {
+                self.values(item, candidate);
+            }
+        }
+    }
+
+    fn texts(&mut self, before: &str, after: &str) {
+        let old = Pieces::of(before);
+        let new = Pieces::of(after);
+        // Either the text around the same secrets has changed, or secrets have taken the places of others.
+        if new.has_only_secrets_of(&old) || new.literals == old.literals {
+            return;
+        }
+        self.found.add(before.to_owned());
+        if let Some(old) = as_document(before)
+            && let Some(new) = as_document(after)
+        {
+            return self.values(&old, &new);
+        }
+        if let Some(gaps) = new.gaps_in(before) {
+            for gap in gaps {
+                self.found.everywhere.add(gap);
+            }
+            return;
+        }
+        // The text around the secret has changed too, so any word that is gone may be the secret.
+        let kept: BTreeSet<&str> = new.literals.iter().flat_map(|literal| words(literal)).collect();
+        for word in old.literals.iter().flat_map(|literal| words(literal)).filter(|word| !kept.contains(word))
+        {
+            self.found.everywhere.add(word);
+        }
+    }
+
+    /// Compares values of different forms, such as a number and a reference, or an object and its JSON as text.
+    fn other_forms(&mut self, before: &Value, after: &Value) {
+        for text in scalars(before).iter().filter(|text| !Pieces::of(text).is_only_secrets()) {
+            self.found.add(text.clone());
+        }
+        if let Some(document) = before.as_str().and_then(as_document) {
+            self.values(&document, after);
+        }
+    }
+
+    /// Compares a field that is gone with the new fields that have secrets, because it may have been renamed.
+    fn renamed(&mut self, old: &Value, candidates: &[&Value]) {
+        let texts = possible_secrets(old);
+        if texts.is_empty() {
+            return;
+        }
+        self.found.here.extend(texts);
+        for candidate in candidates {
+            self.values(old, candidate);
+        }
+    }
+}
+
+/// Returns the texts in a removed value that may be secrets. A switch, an ARN and a reference are none.
+fn possible_secrets(value: &Value) -> Vec<String> {
+    let mut texts = scalars(value);
+    texts.retain(|text| {
+        !["true", "false"].contains(&text.as_str())
+            && !text.starts_with("arn:")
+            && !Pieces::of(text).is_only_secrets()
+    });
+    texts
+}
+
+fn have_same_name(one: &Value, other: &Value) -> bool {
+    NAMING_FIELDS.iter().any(|field| one[*field].is_string() && one[*field] == other[*field])
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| letter.is_whitespace() || SEPARATORS.contains(letter))
+}
+
+/// Reads a text that is an object or a list in JSON.
+fn as_document(text: &str) -> Option<Value> {
+    serde_json::from_str(text).ok().filter(|value: &Value| value.is_object() || value.is_array())
+}
+
+pub(super) fn contains_secret(value: &Value) -> bool {
+    match value {
+        Value::String(text) => has_secret(text),
+        Value::Array(items) => items.iter().any(contains_secret),
+        Value::Object(fields) => fields.values().any(contains_secret),
+        _ => false,
+    }
+}
+
+/// Returns the text of a string, a number or a boolean.
+fn text_of(scalar: &Value) -> Option<String> {
+    match scalar {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(scalar.to_string()),
+        _ => None,
+    }
+}
+
+fn scalars(value: &Value) -> Vec<String> {
+    match value {
+        Value::Array(items) => items.iter().flat_map(scalars).collect(),
+        Value::Object(fields) => fields.values().flat_map(scalars).collect(),
+        scalar => text_of(scalar).into_iter().collect(),
+    }
+}
+
+fn each_scalar(value: &mut Value, visit: &mut dyn FnMut(&mut Value)) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| each_scalar(item, visit)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| each_scalar(field, visit)),
+        scalar => visit(scalar),
+    }
+}

@@ -1,0 +1,72 @@
+//! Splits a text in stored form into its secrets and the literal text around them.
+//!
+//! A reference in a plan may have an unknown part, such as the ARN of a secret that the run creates. So it is recognized only by
+//! its braces.
+
+use crate::value::MASK;
+
+const OPENING: &str = "{{resolve:";
+const CLOSING: &str = "}}";
+
+/// Whether a text has a dynamic reference or a mask.
+pub fn has_secret(text: &str) -> bool {
+    text.contains(OPENING) || text.contains(MASK)
+}
+
+pub(super) struct Pieces<'t> {
+    /// The texts before, between and after the secrets. There is one more of them than of secrets, and some may be empty.
+    pub literals: Vec<&'t str>,
+    secrets: Vec<&'t str>,
+}
+
+impl<'t> Pieces<'t> {
+    pub fn of(text: &'t str) -> Self {
+        let mut pieces = Self { literals: Vec::new(), secrets: Vec::new() };
+        let mut rest = text;
+        while let Some(start) = [OPENING, MASK].into_iter().filter_map(|mark| rest.find(mark)).min() {
+            let (literal, from_secret) = rest.split_at(start);
+            let length = if from_secret.starts_with(MASK) {
+                MASK.len()
+            } else {
+                from_secret.find(CLOSING).map_or(from_secret.len(), |end| end + CLOSING.len())
+            };
+            let (secret, after) = from_secret.split_at(length);
+            pieces.literals.push(literal);
+            pieces.secrets.push(secret);
+            rest = after;
+        }
+        pieces.literals.push(rest);
+        pieces
+    }
+
+    /// Whether the text has nothing in plain text.
+    pub fn is_only_secrets(&self) -> bool {
+        self.literals.iter().all(|literal| literal.is_empty())
+    }
+
+    /// Whether another text has each secret of this one, and at least as often.
+    pub fn has_only_secrets_of(&self, other: &Pieces<'_>) -> bool {
+        let count = |all: &[&str], secret: &str| all.iter().filter(|it| **it == secret).count();
+        self.secrets.iter().all(|secret| count(&self.secrets, secret) <= count(&other.secrets, secret))
+    }
+
+    /// Returns what another text has in the places of the secrets, if it has the same literal text around them.
+    pub fn gaps_in<'o>(&self, other: &'o str) -> Option<Vec<&'o str>> {
+        let [first, middle @ .., last] = self.literals.as_slice() else { return None };
+        let mut rest = other.strip_prefix(first)?.strip_suffix(last)?;
+        let mut gaps = Vec::new();
+        for literal in middle {
+            let (gap, after) = rest.split_once(literal)?;
+            gaps.push(gap);
+            rest = after;
+        }
+        gaps.push(rest);
+        Some(gaps)
+    }
+
+    /// Joins the pieces again, with other literal texts.
+    pub fn with_literals(&self, replaced: impl Fn(&str) -> String) -> String {
+        let secrets = self.secrets.iter().copied().chain([""]);
+        self.literals.iter().zip(secrets).map(|(literal, secret)| replaced(literal) + secret).collect()
+    }
+}
