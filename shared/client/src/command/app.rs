@@ -17,6 +17,7 @@ use cdkd_core::json::to_utf8;
 use clap::Args;
 
 use crate::Output;
+use crate::app_folder::{self, DEFAULT_OUTPUT, is_app};
 use crate::relay::{self, Relayed};
 use crate::settings::{Settings, unusable, variable};
 use crate::terminal::Terminal;
@@ -45,6 +46,8 @@ pub struct App {
     pub settings: Settings,
     pub stacks: Vec<String>,
     options: AppOptions,
+    /// Whether the settings are those of this app. An assembly of an unknown app, and another command, only borrow them.
+    has_own_settings: bool,
 }
 
 fn is_assembly(path: &Path) -> bool {
@@ -55,7 +58,6 @@ fn is_assembly(path: &Path) -> bool {
 impl App {
     /// Reads the arguments of a command. The first one may be an app or an assembly, and all others name stacks.
     pub fn find(names: &[String], options: &AppOptions) -> Result<Self> {
-        let is_app = |path: &Path| path.join(CDK_JSON).is_file();
         let (path, stacks) = match names.split_first() {
             Some((first, stacks)) if is_app(first.as_ref()) || is_assembly(first.as_ref()) => {
                 (PathBuf::from(first), stacks)
@@ -79,19 +81,14 @@ impl App {
         if !options.context.is_empty() || options.output.is_some() {
             return Err(conflict("`--context` and `--output`", &assembly));
         }
-        // An assembly does not contain the settings of its app.
-        let beside = assembly.parent().filter(|parent| is_app(parent));
-        let settings = Settings::of(beside.unwrap_or(Path::new(".")))?;
-        Ok(Self { assembly, source: None, settings, stacks, options })
+        let folder = app_folder::of_assembly(&assembly);
+        let settings = Settings::of(folder.as_deref().unwrap_or(Path::new(".")))?;
+        Ok(Self { assembly, source: None, settings, stacks, options, has_own_settings: folder.is_some() })
     }
 
-    /// Returns the name of the app in its `cdk.json`. An assembly has none unless it is in the folder of its app.
+    /// Returns the name of the app in its `cdk.json`.
     pub fn name(&self) -> Result<Option<String>> {
-        let absolute = |path: &Path| std::fs::canonicalize(path).unwrap_or_default();
-        let is_own = self.source.is_some() && self.options.app.is_none()
-            || absolute(&self.assembly).parent() == Some(&absolute(&self.settings.folder))
-                && self.source.is_none();
-        if is_own { self.settings.app_name() } else { Ok(None) }
+        if self.has_own_settings { self.settings.app_name() } else { Ok(None) }
     }
 
     /// Returns the commit that is checked out where the app is, if Git tracks its `cdk.json`.
@@ -109,13 +106,14 @@ impl App {
         // The tool synthesizes nothing if the setting names an assembly.
         let synthesized = settings.text("app")?.filter(|_| options.app.is_none()).map(|app| source.join(app));
         if let Some(assembly) = synthesized.filter(|path| is_assembly(path)) {
-            return Ok(Self { assembly, source: None, settings, stacks, options });
+            return Ok(Self { assembly, source: None, settings, stacks, options, has_own_settings: true });
         }
         let assembly = match options.output.clone().or_else(|| variable("CDK_OUTPUT").map(PathBuf::from)) {
             Some(given) => given,
-            None => source.join(settings.text("output")?.unwrap_or_else(|| "cdk.out".to_owned())),
+            None => source.join(settings.text("output")?.unwrap_or_else(|| DEFAULT_OUTPUT.to_owned())),
         };
-        Ok(Self { assembly, source: Some(source), settings, stacks, options })
+        let has_own_settings = options.app.is_none();
+        Ok(Self { assembly, source: Some(source), settings, stacks, options, has_own_settings })
     }
 
     /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.

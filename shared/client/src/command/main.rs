@@ -8,6 +8,7 @@ mod account;
 mod accounts;
 mod adopt;
 mod app;
+mod app_folder;
 mod approve;
 mod cdk_arguments;
 mod cdk_flags;
@@ -207,10 +208,12 @@ fn profile(command: &Command, given: Option<String>) -> Result<Option<String>> {
         Command::Deploy(deploy::Deploy { planning, plan: None, .. })
         | Command::Watch(deploy::Deploy { planning, .. })
         | Command::Plan(plan::Plan { planning, .. })
-        | Command::Import(adopt::Import { planning, .. }) => planning.selection.of.app()?.source,
+        | Command::Import(adopt::Import { planning, .. }) => {
+            Some(planning.selection.of.app()?.settings.folder)
+        }
         Command::PublishAssets(request::StackSelection { of, .. })
         | Command::List(select::List { of, .. })
-        | Command::Synth(of) => of.app()?.source,
+        | Command::Synth(of) => Some(of.app()?.settings.folder),
         _ => None,
     };
     Settings::of(named.as_deref().unwrap_or(Path::new(".")))?.text("profile")
