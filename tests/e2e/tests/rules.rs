@@ -60,7 +60,8 @@ fn a_stack_changes_only_by_a_saved_plan_and_loses_only_named_data() {
     assert_eq!(world.mutations(mark), [""; 0]);
     world.try_deploy(app("three", "Q")).refused("RefusedByRule");
     assert!(!run(api, &["status"]).shows("Prod").contains("failed"));
-    run(api, &["rollback", "Prod"]).shows("deployed");
+    let (has_succeeded, screen) = on_terminal(&world, &["rollback", "Prod"], "y\n");
+    assert!(has_succeeded, "{screen}");
     assert_eq!(world.held("Prod"), "one");
 
     let by_hand = json!({ "Name": world.physical_id("Prod", "P"), "Value": "by hand", "Type": "String", "Overwrite": true });

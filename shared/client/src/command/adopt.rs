@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
-use cdkd_core::input::options::Approval;
+use cdkd_core::input::options::{Approval, Options};
 use cdkd_core::plan::Operation;
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -16,7 +16,7 @@ use crate::follow::follow;
 use crate::request::{PlanArguments, Request, by_name, parameter};
 use crate::settings::{read_json, unusable};
 use crate::terminal::Terminal;
-use crate::{Output, print, show};
+use crate::{Output, print, saved_plans, show};
 
 #[derive(Args)]
 pub struct Adopt {
@@ -45,6 +45,7 @@ impl Adopt {
             stacks: self.stacks.clone(),
             region: self.region.clone(),
             parameters: by_name(&self.parameters),
+            options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
@@ -52,46 +53,83 @@ impl Adopt {
             "Take over {}? None of their resources changes, and only cdkd may deploy them afterwards.",
             self.stacks.join(", ")
         );
-        plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await
+        let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+        Box::pin(plan_and_run(&client, &input, confirmation, output, terminal)).await
     }
+}
+
+/// Who agrees to a run without an app.
+#[derive(Clone, Copy)]
+pub struct Confirmation<'q> {
+    pub question: &'q str,
+    /// Whether `--yes` has answered the question.
+    pub is_agreed: bool,
 }
 
 /// Shows what a run without an app would do, and starts it once somebody has agreed. A dry run fails if the real one
 /// would be refused.
 pub async fn plan_and_run(
     client: &Client,
-    mut run: StartDeploy,
-    (is_dry_run, is_agreed): (bool, bool),
-    question: &str,
-    (output, terminal): (&Output, &Terminal),
+    input: &StartDeploy,
+    confirmation: Confirmation<'_>,
+    output: &Output,
+    terminal: &Terminal,
 ) -> Result<()> {
-    let mut input = |is_dry_run: bool| {
-        run.options.dry_run = is_dry_run;
-        json!(run)
-    };
     if output.print {
-        print::start(output, terminal, client, Machine::Deploy, &input(is_dry_run));
+        print::start(output, terminal, client, Machine::Deploy, &json!(input));
         return Ok(());
     }
-    let mut plan_id = None;
-    if is_dry_run || !is_agreed {
-        let execution = client.start(Machine::Deploy, &input(true)).await?;
-        let planned = follow(client, &execution, terminal).await?.succeeded()?;
-        terminal.print(&show::colored_plan(&planned.plan_text(terminal), terminal));
-        if let Some(refusal) = planned.refusals().into_iter().next().filter(|_| is_dry_run) {
-            return Err(refusal.into());
+    if confirmation.is_agreed && !input.options.dry_run {
+        match run(client, input, output, terminal).await {
+            Err(error) if saved_plans::is_demanded_by(&error) => {}
+            ended => return ended,
         }
-        // Such a plan is saved only if the installation has a rule that asks for one.
-        plan_id = planned.plan_id().map(str::to_owned);
     }
-    if is_dry_run || (!is_agreed && !terminal.confirm(question)?) {
+    Box::pin(run_after_plan(client, input, confirmation, output, terminal)).await
+}
+
+/// Prints the plan of a run without an app, and deploys it if it may be.
+pub async fn run_after_plan(
+    client: &Client,
+    input: &StartDeploy,
+    confirmation: Confirmation<'_>,
+    output: &Output,
+    terminal: &Terminal,
+) -> Result<()> {
+    let mut dry_run = input.clone();
+    dry_run.options.dry_run = true;
+    let execution = client.start(Machine::Deploy, &json!(dry_run)).await?;
+    let planned = follow(client, &execution, terminal).await?.succeeded()?;
+    terminal.print(&show::colored_plan(&planned.plan_text(terminal), terminal));
+    let refusal = planned.refusals().into_iter().next();
+    if input.options.dry_run {
+        return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
+    }
+    if let Some(rule) = saved_plans::reason(&planned)
+        && !saved_plans::can_be_confirmed(confirmation.is_agreed, terminal)
+    {
+        let unconfirmed = || saved_plans::refusal(&rule, "cdkdctl deploy", planned.plan_id());
+        return Err(refusal.map_or_else(unconfirmed, Error::from));
+    }
+    if confirmation.is_agreed {
+        return run(client, input, output, terminal).await;
+    }
+    if !terminal.confirm(confirmation.question)? {
         return Ok(());
     }
-    let mut input = input(false);
-    if let Some(id) = plan_id {
-        input = json!({ "planId": id, "startedBy": input["startedBy"] });
-    }
-    let execution = client.start(Machine::Deploy, &input).await?;
+    // Such a plan is saved only if the installation has a rule that asks for one.
+    let Some(id) = planned.plan_id() else { return run(client, input, output, terminal).await };
+    let of_plan = StartDeploy {
+        plan_id: Some(id.to_owned()),
+        started_by: input.started_by.clone(),
+        ..StartDeploy::default()
+    };
+    run(client, &of_plan, output, terminal).await
+}
+
+/// Starts a deploy, and prints its result.
+pub async fn run(client: &Client, input: &StartDeploy, output: &Output, terminal: &Terminal) -> Result<()> {
+    let execution = client.start(Machine::Deploy, &json!(input)).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::result(&ended, output.json, terminal));
     Ok(())

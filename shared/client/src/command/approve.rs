@@ -11,13 +11,15 @@ use serde_json::json;
 
 use crate::follow::Ended;
 use crate::request::Request;
-use crate::show;
 use crate::terminal::Terminal;
+use crate::{saved_plans, show};
 
 pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
 
 /// How often a plan is made if other runs keep outdating it.
 const TRIES: usize = 3;
+/// How often a plan is made at most. In a chain of stacks, each one that is deployed may outdate the plan of the next.
+const MOST_PLANS: usize = 50;
 
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
@@ -52,7 +54,14 @@ impl Approver {
             show();
             return Err(refusal.into());
         }
-        if !self.asks(terminal) {
+        let rule = saved_plans::reason(planned);
+        if let Some(rule) = &rule
+            && !saved_plans::can_be_confirmed(self.is_agreed, terminal)
+        {
+            show();
+            return Err(saved_plans::refusal(rule, "cdkdctl deploy", planned.plan_id()));
+        }
+        if rule.is_none() && !self.asks(terminal) {
             let Some(reason) = approval::reason(planned.shown(), self.demanded()) else { return Ok(()) };
             show();
             let message = format!("the deploy needs an approval, because {reason}");
@@ -63,6 +72,7 @@ impl Approver {
             return Err(Error::of(Code::ApprovalRequired, message).hint(hint));
         }
         let mut concerns = approval::concerns(planned.shown(), self.approval);
+        concerns.extend(rule);
         concerns.extend((!predictions.is_empty()).then(|| "AWS will probably refuse it".to_owned()));
         if concerns.is_empty() {
             return Ok(());
@@ -89,10 +99,19 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         || approver.demanded() != Approval::Never
         || needs_review(&request.input)
         || request.has_other_accounts();
-    if request.input.plan_id.is_some() || !plans_first {
+    if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
     }
-    let (mut tries, mut changed) = (1, Vec::new());
+    let mut refusal = None;
+    if !plans_first {
+        let ended = request.deploy(terminal).await?;
+        refusal = ended.error.clone().filter(saved_plans::is_demanded_by);
+        if refusal.is_none() {
+            return Ok(ended);
+        }
+    }
+    let mut tries = Tries::default();
+    let mut changed = Vec::new();
     loop {
         let planned =
             Box::pin(plan(request, approver, terminal)).await.map_err(|error| after(&changed, &error))?;
@@ -101,19 +120,25 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
                 "the installed cdkd can neither move or recreate resources nor refuse the loss of data";
             return Err(Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`"));
         }
+        // The plan that follows a refusal must not get around it.
+        if let Some(refusal) = refusal.take()
+            && saved_plans::reason(&planned).is_none()
+        {
+            return Err(refusal);
+        }
         approver.approve(&planned, terminal).map_err(|error| after(&changed, &error))?;
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
         let of_plan = of_plan(&request.input, id);
         let input = std::mem::replace(&mut request.input, of_plan);
         let ended = request.deploy(terminal).await?;
         request.input = input;
-        if tries == TRIES || ended.error.as_ref().is_none_or(|error| !error.is(Code::PlanOutdated)) {
+        let is_deployed =
+            |it: &StackResult| matches!(it.summary.outcome, Outcome::Deployed | Outcome::DeletesPending);
+        tries.count(ended.view.stacks.iter().any(is_deployed));
+        if tries.are_used_up() || ended.error.as_ref().is_none_or(|error| !error.is(Code::PlanOutdated)) {
             return Ok(ended);
         }
-        let has_changed = |it: &&StackResult| {
-            it.steps.iter().flatten().next().is_some()
-                || matches!(it.summary.outcome, Outcome::Deployed | Outcome::DeletesPending)
-        };
+        let has_changed = |it: &&StackResult| it.steps.iter().flatten().next().is_some() || is_deployed(it);
         let stacks: Vec<String> =
             ended.view.stacks.iter().filter(has_changed).map(|it| it.summary.key().to_string()).collect();
         if !stacks.is_empty() {
@@ -121,7 +146,27 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         }
         changed.extend(stacks);
         terminal.note("something has changed since the plan was made, so it is made again");
-        tries += 1;
+    }
+}
+
+/// The plans of one command that were deployed, or found out of date.
+#[derive(Default)]
+struct Tries {
+    all: usize,
+    /// Those that have deployed no stack.
+    in_vain: usize,
+}
+
+impl Tries {
+    fn count(&mut self, has_deployed: bool) {
+        self.all += 1;
+        if !has_deployed {
+            self.in_vain += 1;
+        }
+    }
+
+    const fn are_used_up(&self) -> bool {
+        self.in_vain >= TRIES || self.all >= MOST_PLANS
     }
 }
 
@@ -157,5 +202,24 @@ fn of_plan(input: &StartDeploy, id: &str) -> StartDeploy {
         options: input.options.split().execution,
         started_by: input.started_by.clone(),
         ..StartDeploy::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_that_has_deployed_stacks_is_no_failed_try() {
+        let plans_until_used_up = |has_deployed: fn(usize) -> bool| {
+            let mut tries = Tries::default();
+            while !tries.are_used_up() {
+                tries.count(has_deployed(tries.all));
+            }
+            tries.all
+        };
+        assert_eq!(plans_until_used_up(|_| false), TRIES);
+        assert_eq!(plans_until_used_up(|plan| plan < 5), 5 + TRIES);
+        assert_eq!(plans_until_used_up(|_| true), MOST_PLANS);
     }
 }

@@ -50,6 +50,17 @@ pub struct Ended {
 impl Ended {
     pub fn new(result: Value, plan: Option<String>, error: Option<Error>) -> Self {
         let view: ResultView = view(&result);
+        // Without the views, nobody would be asked about what the plan does.
+        let is_unreadable = view.shown.is_empty() && show::items(&result["shown"]).next().is_some();
+        let error = error.or_else(|| {
+            is_unreadable.then(|| {
+                Error::of(
+                    Code::InvalidInput,
+                    "this release of `cdkdctl` cannot read the plan of the installed cdkd",
+                )
+                .hint("use the `cdkdctl` of the installed release")
+            })
+        });
         Self { error: error.map(|error| error.with_errors_of(&view.stacks)), view, result, plan }
     }
 

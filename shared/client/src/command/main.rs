@@ -31,6 +31,7 @@ mod request;
 mod resources;
 mod rollback;
 mod runs;
+mod saved_plans;
 mod select;
 mod settings;
 mod show;

@@ -6,6 +6,7 @@ use cdkd_client::DeployedResource;
 use cdkd_client::{Client, Consumer, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
+use cdkd_core::input::options::Options;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
 use cdkd_core::schema::is_expanded;
@@ -15,12 +16,12 @@ use clap::Args;
 use serde_json::json;
 
 use crate::account::connect;
-use crate::adopt::plan_and_run;
+use crate::adopt::{Confirmation, plan_and_run};
 use crate::app::AppOptions;
 use crate::follow::follow;
 use crate::select::{self, logical_ids, resources_of};
 use crate::terminal::Terminal;
-use crate::{Output, show};
+use crate::{Output, saved_plans, show};
 
 #[derive(Args)]
 pub struct Release {
@@ -104,9 +105,11 @@ impl Release {
                 format!("this installation changes {} only by a saved plan", self.stacks.join(", "));
             if self.dry_run {
                 terminal.print(&format!("{message}: add `--plan {id}` to the command"));
-            } else if self.yes {
-                return Err(Error::of(Code::RefusedByRule, message)
-                    .hint("run the command with `--dry-run`, and then with `--plan ID`"));
+            } else if !saved_plans::can_be_confirmed(self.yes, terminal) {
+                let alone = if self.alone { " --alone" } else { "" };
+                let command =
+                    format!("cdkdctl release {} --region {region}{alone} --yes", self.stacks.join(" "));
+                return Err(saved_plans::refusal(&message, &command, Some(&id)));
             }
             forget.plan_id = Some(id);
         }
@@ -184,11 +187,13 @@ impl Release {
             stacks: self.stacks.clone(),
             region: self.region.clone(),
             forget: logical_ids(&self.resources, &deployed)?,
+            options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
         let question = format!("Forget {}?", self.resources.join(", "));
-        let ran = plan_and_run(&client, input, (self.dry_run, self.yes), &question, (output, terminal)).await;
+        let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+        let ran = Box::pin(plan_and_run(&client, &input, confirmation, output, terminal)).await;
         ran.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
             if error.is(Code::StackHasActiveImportsError) {

@@ -14,12 +14,11 @@ use indicatif::DecimalBytes;
 use serde_json::{Value, json};
 
 use crate::account::connect;
-use crate::adopt::plan_and_run;
+use crate::adopt::{self, Confirmation, run_after_plan};
 use crate::app::AppOptions;
-use crate::follow::follow;
 use crate::select::Deployed;
 use crate::terminal::{Terminal, table};
-use crate::{Output, print, show};
+use crate::{Output, print, saved_plans, show};
 
 #[derive(Args)]
 pub struct Scrub {
@@ -171,29 +170,16 @@ impl Drift {
             let StartDrift { stacks, region, started_by, .. } = accept;
             let redeploy =
                 StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };
-            let execution = client.start(Machine::Deploy, &json!(redeploy)).await?;
-            match follow(client, &execution, terminal).await?.succeeded() {
-                Err(error) if error.details.get("rule").is_some_and(|rule| rule == "savedPlan") => {
-                    Box::pin(plan_and_run(
-                        client,
-                        redeploy,
-                        (self.yes, false),
-                        "Deploy this plan?",
-                        (output, terminal),
-                    ))
-                    .await?;
-                    if self.yes {
-                        return Err(
-                            error.hint("the changes are noted in the state, so the next deploy undoes them: read the plan above, and run `cdkdctl deploy --plan ID`")
-                        );
-                    }
+            let reverted = match adopt::run(client, &redeploy, output, terminal).await {
+                Err(error) if saved_plans::is_demanded_by(&error) => {
+                    let confirmation = Confirmation { question: "Deploy this plan?", is_agreed: self.yes };
+                    Box::pin(run_after_plan(client, &redeploy, confirmation, output, terminal)).await
                 }
-                Err(error) => {
-                    terminal.announce("the changes are noted in the state, so the next deploy undoes them");
-                    return Err(error);
-                }
-                Ok(response) => terminal.print(&show::result(&response, output.json, terminal)),
-            }
+                ended => ended,
+            };
+            reverted.inspect_err(|_| {
+                terminal.announce("the changes are noted in the state, so the next deploy undoes them");
+            })?;
         }
         Ok(())
     }
