@@ -66,6 +66,7 @@ mod secrets;
 mod services;
 mod several;
 mod shop;
+mod shown_plans;
 mod sign_in;
 mod single_resource_stacks;
 mod snapshots;

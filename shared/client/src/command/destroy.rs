@@ -11,6 +11,7 @@ use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::plan::losses::deletes_data;
 use cdkd_core::plan::show::{Around, security, view};
 use cdkd_core::plan::{self, Retained};
+use cdkd_core::references::export_state::lock_of;
 use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::queue::order;
 use cdkd_core::run::reports::constructs::Constructs;
@@ -25,14 +26,16 @@ use serde_json::{Value, json};
 use crate::account::connect;
 use crate::app::AppOptions;
 use crate::follow::{Ended, follow, follow_with};
+use crate::readers::OutputReads;
+use crate::region_runs::NamedStacks;
 use crate::select::{Deployed, logical_ids, resources_of};
 use crate::terminal::{Color, Terminal};
-use crate::{Output, print, show};
+use crate::{Output, print, saved_plans, show};
 
 /// How many resources without data of a stack are listed before it is destroyed.
 const LISTED: usize = 20;
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Destroy {
     /// The names of stacks, or construct paths and patterns, which are looked up in the app
@@ -76,7 +79,7 @@ pub struct Destroy {
 }
 
 impl Destroy {
-    pub async fn run(mut self, output: &Output, terminal: &Terminal) -> Result<()> {
+    pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
         let named = Deployed {
             names: &self.stacks,
@@ -84,16 +87,71 @@ impl Destroy {
             all: self.all,
             options: &self.app,
         };
-        (self.stacks, self.region) = named.find(&client, output, terminal).await?;
+        let found = named.runs(&client, output, terminal).await?;
+        if found.len() > 1
+            && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
+        {
+            let message = "`--plan`, `--retain` and `--allow-data-loss` are about one run, and these stacks need a run for each region";
+            return Err(Error::of(Code::AmbiguousStack, message).hint("add `--region`"));
+        }
+        let mut runs = Vec::new();
+        for NamedStacks { stacks, region } in found {
+            runs.push(Self { stacks, region, ..self.clone() }.with_resources(&client, output).await?);
+        }
+        if output.print {
+            for (run, _) in &runs {
+                run.print(&client, output, terminal).await?;
+            }
+            return Ok(());
+        }
+        let all: Vec<&Self> = runs.iter().map(|(run, _)| run).collect();
+        if self.dry_run {
+            for run in &all {
+                Box::pin(run.plan_only(&client, output, terminal)).await?;
+            }
+            return Ok(());
+        }
+        if self.yes {
+            Box::pin(warn_of_readers(&client, &all, terminal)).await;
+        } else {
+            Box::pin(list_stacks(&client, &all, terminal)).await?;
+            let names: Vec<String> = all.iter().map(|run| run.names(all.len() > 1)).collect();
+            if !terminal.confirm(&format!("Destroy {} in account {}?", names.join(", "), client.account))? {
+                return Ok(());
+            }
+        }
+        for (run, resources) in &runs {
+            Box::pin(run.destroy(&client, resources, output, terminal)).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the resources if their names are needed, and replaces the construct paths among those to retain.
+    async fn with_resources(
+        mut self,
+        client: &Client,
+        output: &Output,
+    ) -> Result<(Self, Vec<DeployedResource>)> {
         let needs_names = !output.print && !output.quiet && !output.json
             || self.retain.iter().any(|name| name.contains('/'));
         let resources = if needs_names {
-            resources_of(&client, &self.stacks, self.region.as_deref()).await
+            resources_of(client, &self.stacks, self.region.as_deref()).await
         } else {
             Vec::new()
         };
         self.retain = logical_ids(&self.retain, &resources)?;
-        let input = json!(StartDestroy {
+        Ok((self, resources))
+    }
+
+    fn names(&self, with_region: bool) -> String {
+        match &self.region {
+            Some(region) if with_region => format!("{} ({region})", self.stacks.join(", ")),
+            _ => self.stacks.join(", "),
+        }
+    }
+
+    fn input(&self, client: &Client) -> StartDestroy {
+        StartDestroy {
             stacks: self.stacks.clone(),
             region: self.region.clone(),
             retain: self.retain.clone(),
@@ -106,45 +164,87 @@ impl Destroy {
             stack_concurrency: self.stack_concurrency,
             dry_run: self.dry_run,
             started_by: show::person(&client.caller).to_owned(),
-        });
-        if output.print {
-            if self.dry_run && client.plans_destroys().await == Ok(false) {
-                let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";
-                return Err(Error::of(Code::InvalidInput, message)
-                    .hint("run `cdkdctl upgrade`, or leave out `--print`"));
+        }
+    }
+
+    async fn print(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<()> {
+        if self.dry_run && client.plans_destroys().await == Ok(false) {
+            let message = "the installed `cdkd-destroy` has no dry run, and would destroy for real";
+            return Err(
+                Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`, or leave out `--print`")
+            );
+        }
+        print::start(output, terminal, client, Machine::Destroy, &json!(self.input(client)));
+        Ok(())
+    }
+
+    async fn plan_only(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<()> {
+        let Some(execution) = start_dry_run(client, &json!(self.input(client)), terminal).await? else {
+            return list_stacks(client, &[self], terminal).await;
+        };
+        let ended = follow(client, &execution, terminal).await?.succeeded()?;
+        self.show_dry_run(client, &ended, output, terminal).await
+    }
+
+    async fn destroy(
+        &self,
+        client: &Client,
+        resources: &[DeployedResource],
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<()> {
+        let start = async |input: StartDestroy| {
+            let execution = client.start(Machine::Destroy, &json!(input)).await?;
+            follow_with(client, &execution, constructs_of(resources), terminal).await
+        };
+        let mut ended = Box::pin(start(self.input(client))).await?;
+        if let Some(refusal) = ended.error.clone().filter(saved_plans::is_demanded_by) {
+            let plan_id = Box::pin(self.confirmed_plan(client, refusal, terminal)).await?;
+            if plan_id.is_none() {
+                return Err(Error::of(Code::NotConfirmed, "the plan of the destroy was not approved"));
             }
-            print::start(output, terminal, &client, Machine::Destroy, &input);
-            return Ok(());
+            ended = Box::pin(start(StartDestroy { plan_id, ..self.input(client) })).await?;
         }
-        if self.dry_run
-            && let Some(execution) = start_dry_run(&client, &input, terminal).await?
-        {
-            let ended = follow(&client, &execution, terminal).await?.succeeded()?;
-            return self.show_dry_run(&client, &ended, output, terminal).await;
-        }
-        if self.dry_run || !self.yes {
-            let keys = self.deployed(&client, terminal).await?;
-            let mut consumers = BTreeSet::new();
-            for key in &keys {
-                let (lines, others) = self.describe(&client, key, &keys, terminal).await?;
-                terminal.print(&lines);
-                consumers.extend(others);
-            }
-            if !consumers.is_empty() {
-                return Err(self.refused(&client, &consumers).await);
-            }
-        }
-        let question = format!("Destroy {} in account {}?", self.stacks.join(", "), client.account);
-        if self.dry_run || (!self.yes && !terminal.confirm(&question)?) {
-            return Ok(());
-        }
-        let execution = client.start(Machine::Destroy, &input).await?;
-        let ended = follow_with(&client, &execution, constructs_of(&resources), terminal).await?;
         if let Some(error) = ended.error {
-            return Err(self.with_indirect_consumers(&client, error).await);
+            return Err(self.with_indirect_consumers(client, error).await);
         }
         terminal.print(&show::result(&ended, output.json, terminal));
         Ok(())
+    }
+
+    /// Prints the plan of a destroy that was refused without one. Returns its id if a person confirms it.
+    async fn confirmed_plan(
+        &self,
+        client: &Client,
+        refusal: Error,
+        terminal: &Terminal,
+    ) -> Result<Option<String>> {
+        let dry_run = StartDestroy { dry_run: true, ..self.input(client) };
+        let execution = client.start(Machine::Destroy, &json!(dry_run)).await?;
+        let planned = follow(client, &execution, terminal).await?.succeeded()?;
+        let Some(text) = &planned.plan else { return Err(refusal) };
+        terminal.announce_plan(text);
+        if let Some(other) = planned.view.destroy.refusals.first() {
+            return Err(other.clone().into());
+        }
+        let Some(id) = planned.plan_id() else { return Err(refusal) };
+        if !saved_plans::can_be_confirmed(self.yes, terminal) {
+            return Err(saved_plans::refusal(&refusal.message, &self.command(), Some(id)));
+        }
+        terminal.announce(&format!("This destroy needs your approval, because {}.", refusal.message));
+        Ok(terminal.confirm("Carry out this plan?")?.then(|| id.to_owned()))
+    }
+
+    /// Returns the command that destroys the same stacks in the same way, without a question.
+    fn command(&self) -> String {
+        let mut words = vec!["cdkdctl", "destroy"];
+        words.extend(self.stacks.iter().map(String::as_str));
+        words.extend(self.region.iter().flat_map(|region| ["--region", region]));
+        words.extend(self.retain.iter().flat_map(|id| ["--retain", id]));
+        words.extend(self.retain_all.then_some("--retain-all"));
+        words.extend(self.allow_data_loss.iter().flat_map(|name| ["--allow-data-loss", name]));
+        words.push("--yes");
+        words.into_iter().map(print::quoted).collect::<Vec<_>>().join(" ")
     }
 
     /// Returns the named stacks that are on record. As in the run, others do not count unless all are missing.
@@ -321,6 +421,69 @@ impl Destroy {
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
         Ok((lines.join("\n"), imports.into_keys().collect()))
     }
+}
+
+/// Prints what the runs delete, and who uses their stacks. Fails if others import from them.
+async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<()> {
+    let mut keys_of_runs = Vec::new();
+    for run in runs {
+        keys_of_runs.push(run.deployed(client, terminal).await?);
+    }
+    let all = keys_of_runs.concat();
+    let reads = output_reads(client, terminal).await;
+    for (run, keys) in runs.iter().zip(&keys_of_runs) {
+        let mut consumers = BTreeSet::new();
+        for key in keys {
+            let (lines, others) = run.describe(client, key, &all, terminal).await?;
+            terminal.print(&lines);
+            for reader in remaining_readers(&reads, key, &all) {
+                terminal.print(&terminal.paint_result(Color::Yellow, &format!("  ! {reader}")));
+            }
+            consumers.extend(others);
+        }
+        if !consumers.is_empty() {
+            return Err(run.refused(client, &consumers).await);
+        }
+    }
+    Ok(())
+}
+
+/// Names the readers to a caller who has skipped the listing. Nothing that goes wrong here keeps the destroy from its start.
+async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal) {
+    let reads = output_reads(client, terminal).await;
+    if reads.is_empty() {
+        return;
+    }
+    let mut keys = Vec::new();
+    for run in runs {
+        for stack in &run.stacks {
+            keys.extend(client.find_stack(stack, run.region.as_deref()).await.ok());
+        }
+    }
+    for reader in keys.iter().flat_map(|key| remaining_readers(&reads, key, &keys)) {
+        terminal.announce(&format!("{}: {reader}", terminal.paint(Color::Yellow, "warning")));
+    }
+}
+
+/// Returns the reads between all stacks. A read never refuses a destroy, so neither does a failure to find them.
+async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
+    let reads = OutputReads::load(client).await.inspect_err(|error| {
+        terminal.note(&format!("the stacks that read outputs are not shown: {}", error.message));
+    });
+    reads.unwrap_or_default()
+}
+
+/// Returns a sentence for each stack that reads from a destroyed one and stays. `all` are the stacks that go together.
+fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) -> Vec<String> {
+    let mut outputs: BTreeMap<RecordKey, usize> = BTreeMap::new();
+    for (reader, _) in reads.of_producer(key) {
+        *outputs.entry(lock_of(reader)).or_default() += 1;
+    }
+    outputs.retain(|reader, _| !all.contains(reader));
+    let sentence = |(reader, count)| {
+        format!("{reader} reads {} of {key}, and cannot be deployed without it", several(count, "output"))
+    };
+    outputs.into_iter().map(sentence).collect()
 }
 
 /// Returns the names for the progress of a destroy, which has no app to take them from.

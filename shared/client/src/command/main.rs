@@ -25,6 +25,8 @@ mod merge;
 mod outputs;
 mod plan;
 mod print;
+mod readers;
+mod region_runs;
 mod relay;
 mod release;
 mod request;
@@ -139,7 +141,7 @@ enum Command {
     Outputs(outputs::Outputs),
     /// Lists the resources of a stack, or finds the stack of a resource
     Resources(resources::Resources),
-    /// Lists the stacks that import from a stack
+    /// Lists the stacks that import from a stack, or read its outputs
     Uses(stacks::OfStack),
     /// Draws the references between all stacks
     Graph(stacks::Graph),

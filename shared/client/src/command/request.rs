@@ -89,7 +89,7 @@ pub struct PlanArguments {
     /// Does not fall back to CloudFormation for exports and outputs that no cdkd stack has
     #[arg(long)]
     no_cfn_fallback: bool,
-    /// Also deploys the stacks that import a value which changes, even those of other apps
+    /// Also deploys the stacks that import or read a value which changes, even those of other apps
     #[arg(long)]
     update_consumers: bool,
     /// Keeps exports that the app no longer has, with their resources, for the stacks that import them

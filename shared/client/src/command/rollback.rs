@@ -54,7 +54,7 @@ pub struct Rollback {
     /// Allows data loss for this resource, and refuses it for all others
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     allow_data_loss: Vec<String>,
-    /// Also deploys the stacks that import a value which changes, even those of other apps
+    /// Also deploys the stacks that import or read a value which changes, even those of other apps
     #[arg(long)]
     update_consumers: bool,
     /// Keeps exports that the release did not have, with their resources, for the stacks that import them

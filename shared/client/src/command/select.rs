@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use crate::Output;
 use crate::app::{App, AppOptions};
+use crate::region_runs::{self, Dependencies, NamedStacks};
 use crate::terminal::Terminal;
 
 /// An app, and stacks of it.
@@ -145,17 +146,49 @@ pub struct Deployed<'a> {
 }
 
 impl Deployed<'_> {
-    /// Returns the names of the stacks, and their region if they have one in common. Construct paths and patterns are looked up in the
-    /// app, so they never stand for a stack of another app.
+    /// Returns the names of the stacks, and their region if they have one in common.
     pub async fn find(
         &self,
         client: &Client,
         output: &Output,
         terminal: &Terminal,
     ) -> Result<(Vec<String>, Option<String>)> {
+        let NamedStacks { stacks, region } = match self.in_app(client, output, terminal).await? {
+            Some(found) => NamedStacks::of(found.dependencies.keys()),
+            None => self.as_named(),
+        };
+        Ok((stacks, region))
+    }
+
+    /// Returns the runs that destroy the stacks. There are several only if one run could not tell in which region a name is meant.
+    pub async fn runs(
+        &self,
+        client: &Client,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<Vec<NamedStacks>> {
+        Ok(match self.in_app(client, output, terminal).await? {
+            Some(found) if found.has_ambiguous_name => region_runs::split(found.dependencies),
+            Some(found) => vec![NamedStacks::of(found.dependencies.keys())],
+            None => vec![self.as_named()],
+        })
+    }
+
+    fn as_named(&self) -> NamedStacks {
+        NamedStacks { stacks: self.names.to_vec(), region: self.region.map(str::to_owned) }
+    }
+
+    /// Looks construct paths and patterns up in the app, so they never stand for a stack of another app. Returns `None` if the
+    /// arguments are plain names.
+    async fn in_app(
+        &self,
+        client: &Client,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<Option<StacksOfApp>> {
         let has_pattern = self.names.iter().any(|name| name.contains(['/', '*', '?']));
         if !has_pattern && !self.all && *self.options == AppOptions::default() {
-            return Ok((self.names.to_vec(), self.region.map(str::to_owned)));
+            return Ok(None);
         }
         let app = App::find(self.names, self.options)?;
         app.list(self.region, output, terminal)?;
@@ -166,24 +199,40 @@ impl Deployed<'_> {
         }
         let patterns = if self.all { top_level(&app, client)? } else { app.stacks.clone() };
         let deployed = client.stacks().await?;
-        let mut keys = BTreeSet::new();
-        let meant = named(&assembly, &patterns, find_by_path)?;
-        let meant = meant.into_iter().filter_map(|index| assembly.stacks.get(index));
         let default_region = self.region.unwrap_or(client.region.as_str());
-        for stack in meant.filter(|stack| is_own(stack, client)) {
+        let key_of = |stack: &AssemblyStack| {
             let region = stack.artifact.environment.region.as_deref().unwrap_or(default_region);
-            let key = RecordKey::parse(&stack.artifact.name, region)?;
-            if self.region.is_none_or(|asked| asked == region) && deployed.iter().any(|it| it.key == key) {
-                keys.insert(key);
+            RecordKey::parse(&stack.artifact.name, region)
+        };
+        let own_stack = |index: usize| assembly.stacks.get(index).filter(|stack| is_own(stack, client));
+        let mut dependencies = Dependencies::new();
+        for index in named(&assembly, &patterns, find_by_path)? {
+            let Some(stack) = own_stack(index) else { continue };
+            let key = key_of(stack)?;
+            if self.region.is_none_or(|asked| asked == key.region.as_str())
+                && deployed.iter().any(|it| it.key == key)
+            {
+                let needed = with_dependencies(&assembly, BTreeSet::from([index]));
+                let needed = needed.into_iter().filter(|other| *other != index).filter_map(own_stack);
+                dependencies.insert(key, needed.filter_map(|stack| key_of(stack).ok()).collect());
             }
         }
-        let Some(first) = keys.first() else {
+        if dependencies.is_empty() {
             let message = format!("no stack of the app that matches `{}` is deployed", patterns.join(" "));
             return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
+        }
+        let is_ambiguous = |key: &RecordKey| {
+            deployed.iter().any(|other| other.key.stack == key.stack && other.key.region != key.region)
         };
-        let region = keys.iter().all(|key| key.region == first.region).then(|| first.region.to_string());
-        Ok((keys.iter().map(|key| key.stack.to_string()).collect(), region))
+        Ok(Some(StacksOfApp { has_ambiguous_name: dependencies.keys().any(is_ambiguous), dependencies }))
     }
+}
+
+/// The deployed stacks that arguments stand for in an app.
+struct StacksOfApp {
+    dependencies: Dependencies,
+    /// Whether one of their names is deployed in several regions.
+    has_ambiguous_name: bool,
 }
 
 /// Reads the resources of those of some stacks that can be read.

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::follow::now;
+use crate::readers::OutputReads;
 use crate::show::{self, plain};
 use crate::terminal::{Color, Terminal, date, span, table};
 use crate::{Output, print};
@@ -24,6 +25,8 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     }
     let stacks = client.stacks().await?;
     let (graph, endings) = futures::join!(graph_of(&client, terminal), client.endings());
+    let reads = OutputReads::parse(&graph).unwrap_or_default();
+    let graph: PictureView = serde_json::from_str(&graph).unwrap_or_default();
     let Endings { partly_destroyed, expiring, pending_deletes } = endings
         .inspect_err(|error| {
             terminal.note(&format!(
@@ -56,6 +59,10 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
             if !retired.is_empty() {
                 row["retired"] = json!(retired);
             }
+            let outdated = reads.outdated_in(&stack.key);
+            if !outdated.is_empty() {
+                row["outdatedReads"] = json!(outdated);
+            }
             row
         });
         terminal.print(&format!("{:#}", rows.collect::<Value>()));
@@ -86,6 +93,11 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
             terminal
                 .print(&format!("a later deploy of {} has yet to delete old resources: {ids}", stack.key));
         }
+        for read in reads.outdated_in(&stack.key) {
+            let value = format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
+            let trouble = read.trouble().unwrap_or_default();
+            terminal.print(&one_line(&format!("{} reads {value}, {trouble}", stack.key)));
+        }
         for export in graph.retired(&stack.key) {
             let importers: Vec<&str> = export.importers.iter().map(|it| it.stack.as_str()).collect();
             let waits = if importers.is_empty() {
@@ -99,12 +111,12 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
     Ok(())
 }
 
-/// Returns the references between all stacks. The list of stacks is of use without them too.
-async fn graph_of(client: &Client, terminal: &Terminal) -> PictureView {
-    let graph = client.graph("json").await;
-    let graph = graph
-        .inspect_err(|error| terminal.note(&format!("retired exports are not shown: {}", error.message)));
-    graph.ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+/// Returns the references between all stacks as JSON. The list of stacks is of use without them too.
+async fn graph_of(client: &Client, terminal: &Terminal) -> String {
+    let graph = client.graph("json").await.inspect_err(|error| {
+        terminal.note(&format!("retired exports and outdated readers are not shown: {}", error.message));
+    });
+    graph.unwrap_or_default()
 }
 
 /// A deployed stack.
@@ -129,30 +141,44 @@ impl OfStack {
             return Ok(());
         }
         let key = client.find_stack(&self.stack, self.region.as_deref()).await?;
-        let (consumers, warnings) = client.consumers(&key).await?;
+        let (found, reads) = futures::join!(client.consumers(&key), OutputReads::load(&client));
+        let (consumers, warnings) = found?;
+        let reads = reads?;
+        let readers: Vec<_> = reads.of_producer(&key).collect();
         if output.json {
-            let rows = consumers
+            let imports = consumers
                 .iter()
                 .map(|it| json!({ "stack": it.stack, "region": it.region, "export": it.export }));
-            terminal.print(&format!("{:#}", rows.collect::<Value>()));
+            let reads = readers
+                .iter()
+                .map(|(reader, read)| json!({ "stack": reader.stack, "region": reader.region, "output": read.output }));
+            terminal.print(&format!("{:#}", imports.chain(reads).collect::<Value>()));
             return Ok(());
         }
         for warning in warnings {
             terminal.note(&format!("{}: {warning}", terminal.paint(Color::Yellow, "warning")));
         }
-        if consumers.is_empty() {
-            terminal.print(&format!("no stack imports from {key}"));
+        if consumers.is_empty() && readers.is_empty() {
+            terminal.print(&format!("no stack imports from {key} or reads its outputs"));
+            return Ok(());
         }
-        let resources =
-            if consumers.is_empty() { Vec::new() } else { client.resources(&key).await.unwrap_or_default() };
+        let resources = client.resources(&key).await.unwrap_or_default();
         let paths = resources.into_iter().filter_map(|it| Some((it.logical_id, it.path?))).collect();
+        let in_words =
+            |name: &str| automatic_output::in_words(name, &paths).filter(|_| !terminal.is_verbose());
         for Consumer { stack, region, export } in consumers {
-            terminal.print(&match automatic_output::in_words(&export, &paths)
-                .filter(|_| !terminal.is_verbose())
-            {
+            terminal.print(&match in_words(&export) {
                 Some(words) => format!("{stack} ({region}) uses {}", one_line(&words)),
                 None => format!("{stack} ({region}) imports `{export}`"),
             });
+        }
+        for (reader, read) in readers {
+            let source =
+                if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
+            let value =
+                in_words(&read.output).unwrap_or_else(|| format!("the output `{}`{source}", read.output));
+            let trouble = read.trouble().map(|trouble| format!(", {trouble}")).unwrap_or_default();
+            terminal.print(&one_line(&format!("{reader} reads {value}{trouble}")));
         }
         Ok(())
     }

@@ -1,0 +1,118 @@
+//! Finds the stacks that read outputs with `Fn::GetStackOutput`, in the graph of all references.
+
+use cdkd_client::{Client, Result};
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::export_state::lock_of;
+use serde::{Deserialize, Serialize};
+
+/// The reads of outputs between the stacks of all regions.
+#[derive(Debug, Default, Deserialize)]
+pub struct OutputReads {
+    stacks: Vec<ReadingStack>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ReadingStack {
+    #[serde(flatten)]
+    key: RecordKey,
+    #[serde(default)]
+    output_reads: Vec<OutputRead>,
+}
+
+/// An output that a stack reads. Its source is as the record of the reader spells it, which may be no valid name.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OutputRead {
+    pub output: String,
+    pub stack: String,
+    pub region: String,
+    /// Whether the reader was deployed with an earlier value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stale: bool,
+    /// Whether the source or its output is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
+}
+
+impl OutputRead {
+    /// Says what is wrong with the value that the reader has, if anything is.
+    pub const fn trouble(&self) -> Option<&'static str> {
+        if self.missing {
+            Some("which is gone")
+        } else if self.stale {
+            Some("and has an old value until it is deployed again")
+        } else {
+            None
+        }
+    }
+}
+
+impl OutputReads {
+    pub async fn load(client: &Client) -> Result<Self> {
+        Self::parse(&client.graph("json").await?)
+    }
+
+    pub fn parse(graph: &str) -> Result<Self> {
+        serde_json::from_str(graph)
+            .map_err(|_| cdkd_http::Failure::unreadable().into_error("read the graph of the stacks").into())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all().next().is_none()
+    }
+
+    /// Returns the reads of the outputs of a stack and of its nested stacks, each with its reader. A stack is no reader of itself.
+    pub fn of_producer<'r>(
+        &'r self,
+        producer: &'r RecordKey,
+    ) -> impl Iterator<Item = (&'r RecordKey, &'r OutputRead)> {
+        self.all().filter(move |(reader, read)| {
+            let source = RecordKey::parse(&read.stack, &read.region);
+            source.is_ok_and(|source| source == *producer || lock_of(&source) == *producer)
+                && lock_of(reader) != lock_of(producer)
+        })
+    }
+
+    /// Returns the reads of a stack and of its nested stacks whose values are old or gone.
+    pub fn outdated_in(&self, root: &RecordKey) -> Vec<&OutputRead> {
+        let own = self.all().filter(|(reader, _)| lock_of(reader) == *root);
+        own.map(|(_, read)| read).filter(|read| read.trouble().is_some()).collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&RecordKey, &OutputRead)> {
+        self.stacks.iter().flat_map(|stack| stack.output_reads.iter().map(move |read| (&stack.key, read)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn readers_of_all_regions_and_of_nested_stacks_are_found() {
+        let read =
+            |stack: &str, output: &str| json!({ "stack": stack, "region": "eu-west-1", "output": output });
+        let gone = json!({ "stack": "no name", "region": "", "output": "Gone", "missing": true });
+        let old = json!({ "stack": "Data", "region": "us-east-1", "output": "Old", "stale": true });
+        let graph = json!({ "stacks": [
+            { "stack": "Api", "region": "us-east-1", "outputReads": [read("Data", "Table"), gone] },
+            { "stack": "Api~Jobs", "region": "us-east-1", "outputReads": [read("Data~Files", "Bucket"), old] },
+            { "stack": "Data", "region": "eu-west-1", "outputReads": [read("Data~Files", "Own")] },
+            { "stack": "Web", "region": "eu-west-1" },
+        ] });
+        let reads = OutputReads::parse(&graph.to_string()).unwrap();
+        let readers = |stack: &str| -> Vec<String> {
+            let key = RecordKey::parse(stack, "eu-west-1").unwrap();
+            reads
+                .of_producer(&key)
+                .map(|(reader, read)| format!("{} {}", reader.stack, read.output))
+                .collect()
+        };
+        assert_eq!(readers("Data"), ["Api Table", "Api~Jobs Bucket"]);
+        assert_eq!(readers("Data~Files"), ["Api~Jobs Bucket"]);
+        let outdated = reads.outdated_in(&RecordKey::parse("Api", "us-east-1").unwrap());
+        assert_eq!(json!(outdated), json!([gone, old]));
+    }
+}

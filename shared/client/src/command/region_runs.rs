@@ -1,0 +1,87 @@
+//! Splits the stacks of a destroy into runs of one region each.
+//!
+//! A run takes names, and at most one region. That is not enough for stacks in several regions if a name is deployed in more than one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::name::RecordKey;
+
+/// Stacks, each with those on which it depends.
+pub type Dependencies = BTreeMap<RecordKey, BTreeSet<RecordKey>>;
+
+/// The stacks of one run, as its input names them.
+#[derive(Debug, PartialEq, Eq)]
+pub struct NamedStacks {
+    pub stacks: Vec<String>,
+    /// Their region, if they have one in common.
+    pub region: Option<String>,
+}
+
+impl NamedStacks {
+    pub fn of<'k>(keys: impl IntoIterator<Item = &'k RecordKey>) -> Self {
+        let keys = Vec::from_iter(keys);
+        let common = keys.first().filter(|first| keys.iter().all(|key| key.region == first.region));
+        Self {
+            stacks: keys.iter().map(|key| key.stack.to_string()).collect(),
+            region: common.map(|key| key.region.to_string()),
+        }
+    }
+}
+
+/// Returns the runs in their order. No stack is in an earlier run than one that depends on it.
+pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
+    let mut runs = Vec::new();
+    while let Some(first) = remaining.keys().next() {
+        // CDK allows no cycle. If there is one all the same, any stack may go first.
+        let region = remaining.keys().find(|key| !is_needed(key, &remaining)).unwrap_or(first).region.clone();
+        let mut run: BTreeSet<RecordKey> =
+            remaining.keys().filter(|key| key.region == region).cloned().collect();
+        let whole_region = run.clone();
+        let has_to_wait = |key: &RecordKey, run: &BTreeSet<RecordKey>| {
+            remaining.iter().any(|(other, needs)| !run.contains(other) && needs.contains(key))
+        };
+        while let Some(key) = run.iter().find(|key| has_to_wait(key, &run)).cloned() {
+            run.remove(&key);
+        }
+        if run.is_empty() {
+            run = whole_region;
+        }
+        remaining.retain(|key, _| !run.contains(key));
+        runs.push(NamedStacks::of(&run));
+    }
+    runs
+}
+
+fn is_needed(key: &RecordKey, all: &Dependencies) -> bool {
+    all.values().any(|needs| needs.contains(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes stacks as `name@region`, each followed by those on which it depends.
+    fn runs(stacks: &[&str]) -> Vec<String> {
+        let key = |text: &str| {
+            let (name, region) = text.split_once('@').unwrap();
+            RecordKey::parse(name, &format!("{region}-west-1")).unwrap()
+        };
+        let with_needs = |line: &&str| {
+            let mut keys = line.split(' ').map(key);
+            (keys.next().unwrap(), keys.collect())
+        };
+        let runs = split(stacks.iter().map(with_needs).collect());
+        runs.into_iter().map(|run| format!("{} {}", run.stacks.join(","), run.region.unwrap())).collect()
+    }
+
+    #[test]
+    fn dependents_go_first() {
+        assert_eq!(runs(&["App@eu", "Net@eu", "App@us"]), ["App,Net eu-west-1", "App us-west-1"]);
+        assert_eq!(runs(&["App@eu", "App@us App@eu"]), ["App us-west-1", "App eu-west-1"]);
+        assert_eq!(
+            runs(&["Dns@eu", "App@us Dns@eu", "App@eu App@us"]),
+            ["App eu-west-1", "App us-west-1", "Dns eu-west-1"]
+        );
+        assert_eq!(runs(&["App@eu App@us", "App@us App@eu"]).len(), 2);
+    }
+}

@@ -1,0 +1,160 @@
+//! What `cdkdctl` shows before it acts, and that it acts only on what was shown.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::fs;
+
+use cdkd_e2e::{App, Stack, World, producer, read, setting, world};
+use cdkd_test_support::{Json, Options};
+use serde_json::{Value, json};
+
+use crate::approval::on_terminal;
+use crate::command::{Said, folder, run, text};
+
+const OTHER_REGION: &str = "aws://unknown-account/eu-west-1";
+
+/// Returns the id at the end of the hint of a refusal.
+fn id_in(refusal: &str) -> &str {
+    refusal.rsplit("--plan").next().unwrap().split('`').next().unwrap().trim()
+}
+
+#[test]
+fn the_earlier_value_of_a_secret_is_in_no_form_of_the_plan() {
+    const PASSWORD: &str = "Tr0ub4dor-and-3";
+    let world = world();
+    let api = world.aws.api();
+    let secret = json!({ "Name": "once-plain", "SecretString": PASSWORD });
+    api.json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let app = |password: &str| {
+        let resources = json!({ "P": setting(&json!(format!("db://admin:{password}@host"))) });
+        let outputs = json!({ "Url": { "Value": { "Fn::GetAtt": ["P", "Value"] } } });
+        App::from(Stack::new("OncePlain", &json!({ "Resources": resources, "Outputs": outputs })))
+    };
+    world.deploy(app(PASSWORD));
+    let changed = folder(&world, "once-plain", &app("{{resolve:secretsmanager:once-plain}}"));
+    let page = world.aws.folder().join("once-plain.html");
+    for form in ["--verbose", "--markdown", "--json"] {
+        let shown = run(api, &["plan", text(&changed), form, "--html", text(&page)]).shows("***");
+        assert!(!shown.contains(PASSWORD), "{form}: {shown}");
+    }
+    assert!(!fs::read_to_string(page).unwrap().contains(PASSWORD));
+}
+
+#[test]
+fn a_saved_plan_counts_only_if_it_was_confirmed_or_named() {
+    let world = World::start(Options::default().parameter("SavedPlanStacks", "Prod"));
+    let api = world.aws.api();
+    let app = |value: &str| {
+        folder(&world, value, &Stack::with("Prod", &json!({ "P": setting(&json!(value)) })).into())
+    };
+    let (first, second) = (app("first"), app("second"));
+
+    let refusal = run(api, &["deploy", text(&first), "--yes"]).refuses("RefusedByRule");
+    assert!(refusal.contains("+ P  AWS::SSM::Parameter"), "{refusal}");
+    run(api, &["deploy", "--plan", id_in(&refusal)]).shows("deployed");
+    run(api, &["deploy", text(&first), "--refuse-data-loss"]).shows("unchanged");
+
+    for flags in [["--yes", "--refuse-data-loss"], ["--require-approval", "broadening"]] {
+        let refusal = run(api, &[["deploy", text(&second)], flags].concat()).refuses("RefusedByRule");
+        assert!(refusal.contains(r#""first" → "second""#), "{refusal}");
+    }
+    let unasked = ["deploy", text(&second), "--require-approval", "never"];
+    let (has_succeeded, screen) = on_terminal(&world, &unasked, "n\n");
+    assert!(!has_succeeded && screen.contains("only by a saved plan"), "{screen}");
+    assert_eq!(world.held("Prod"), "first");
+    let (has_succeeded, screen) = on_terminal(&world, &["deploy", text(&second)], "y\n");
+    assert!(has_succeeded && screen.contains("Deploy it?"), "{screen}");
+
+    run(api, &["rollback", "Prod"]).refuses("RefusedByRule");
+    let refusal = run(api, &["release", "Prod", "--resource", "P", "--yes"]).refuses("RefusedByRule");
+    assert_eq!(id_in(&refusal).len(), 40, "{refusal}");
+    assert_eq!(world.held("Prod"), "second");
+
+    let refusal = run(api, &["destroy", "Prod", "--yes"]).refuses("RefusedByRule");
+    assert!(refusal.contains("1 to delete") && id_in(&refusal).len() == 40, "{refusal}");
+    let (has_succeeded, screen) = on_terminal(&world, &["destroy", "Prod"], "y\ny\n");
+    assert!(has_succeeded, "{screen}");
+    world.check_not_on_record("Prod");
+}
+
+#[test]
+fn every_spelling_of_an_assembly_has_the_settings_of_its_app() {
+    let world = world();
+    let app = App::from(producer("Spelled", &[]));
+    for (name, output) in [("spelled", "cdk.out"), ("spelled-build", "build/cdk.out")] {
+        let assembly = folder(&world, &format!("{name}/{output}"), &app);
+        let home = world.aws.folder().join(name);
+        let tags = json!([{ "Key": "team", "Value": "shop" }]);
+        fs::write(
+            home.join("cdk.json"),
+            json!({ "appName": "shop", "output": output, "tags": tags }).to_string(),
+        )
+        .unwrap();
+        let zip = format!("{output}.zip");
+        fs::write(home.join(&zip), app.zip()).unwrap();
+        let link = world.aws.folder().join(format!("{name}-link"));
+        std::os::unix::fs::symlink(&assembly, &link).unwrap();
+        let dotted = format!("./{output}/");
+        let elsewhere = world.aws.folder();
+        let spellings = [
+            (home.as_path(), vec![output]),
+            (&home, vec![&dotted]),
+            (&home, vec!["--app", output]),
+            (&home, vec![&zip]),
+            (&assembly, vec!["."]),
+            (&assembly, vec![]),
+            (elsewhere, vec![text(&assembly)]),
+            (elsewhere, vec![text(&link)]),
+        ];
+        for (place, arguments) in spellings {
+            let mut command = world.aws.api().cdkdctl().unwrap();
+            command.current_dir(place).args(["deploy", "--print"]).args(&arguments);
+            let printed = Said::of(&mut command).shows(r#""appName":"shop""#);
+            assert!(printed.contains(r#""team":"shop""#), "{arguments:?}: {printed}");
+        }
+    }
+}
+
+#[test]
+fn readers_in_other_regions_are_named_and_refuse_nothing() {
+    let world = world();
+    let api = world.aws.api();
+    let source = |value: &str| {
+        let outputs = json!({ "Size": { "Value": value } });
+        Stack::new("ReadSource", &json!({ "Resources": { "P": setting(&json!("p")) }, "Outputs": outputs }))
+    };
+    world.deploy(source("1"));
+    let reads = json!({ "P": setting(&read("ReadSource", "Size", Some("us-east-1"))) });
+    world.deploy(Stack::with("ReadFar", &reads).environment(OTHER_REGION));
+
+    run(api, &["uses", "ReadSource"]).shows("ReadFar (eu-west-1) reads the output `Size`");
+    let rows: Value = serde_json::from_str(&run(api, &["uses", "ReadSource", "--json"]).shows("[")).unwrap();
+    assert_eq!(rows, json!([{ "stack": "ReadFar", "region": "eu-west-1", "output": "Size" }]));
+    let (_, screen) = on_terminal(&world, &["destroy", "ReadSource"], "n\n");
+    assert!(screen.contains("! ReadFar (eu-west-1) reads 1 output"), "{screen}");
+
+    world.deploy(source("2"));
+    run(api, &["status"])
+        .shows("ReadFar (eu-west-1) reads the output `Size` of ReadSource (us-east-1), and has an old value");
+    let said = run(api, &["destroy", "ReadSource", "--yes"]);
+    assert!(said.progress.contains("warning: ReadFar (eu-west-1) reads"), "{}", said.progress);
+    said.shows("destroyed");
+    run(api, &["status"]).shows("`Size` of ReadSource (us-east-1), which is gone");
+    run(api, &["status", "--json"]).shows("outdatedReads");
+    world.destroy("ReadFar");
+}
+
+#[test]
+fn stacks_of_one_name_in_two_regions_are_destroyed_together() {
+    let world = world();
+    let api = world.aws.api();
+    let stack =
+        |id: &str| Stack::with(id, &json!({ "P": setting(&json!(id)) })).property("stackName", json!("Twin"));
+    let app = App::from([stack("Near"), stack("Far").environment(OTHER_REGION).after(&["Near"])]);
+    let app = folder(&world, "twins", &app);
+    run(api, &["deploy", text(&app)]).shows("deployed");
+    let destroyed = run(api, &["destroy", "--all", "--yes", "--app", text(&app)]).shows("destroyed");
+    let at = |region: &str| destroyed.find(&format!("Twin {region}")).unwrap();
+    assert!(at("eu-west-1") < at("us-east-1"), "{destroyed}");
+    assert!(!run(api, &["status", "--json"]).shows("[").contains("Twin"));
+}
