@@ -50,7 +50,7 @@ use crate::{settings, system};
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 8;
 /// What CloudFormation shows in the place of a secret parameter.
-pub(crate) const HIDDEN: &str = "****";
+pub(super) const HIDDEN: &str = "****";
 /// The time between two polls of a change set.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -663,7 +663,7 @@ async fn template(client: &Client, stack_id: &str) -> Result<Value> {
 }
 
 /// Parses a template in JSON or YAML. CloudFormation returns it as it was written.
-pub(crate) fn parsed(text: String) -> Result<Value, String> {
+pub(super) fn parsed(text: String) -> Result<Value, String> {
     let json = yaml::to_json(to_utf8(text.into_bytes())).map_err(|error| error.message().to_owned())?;
     serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
 }

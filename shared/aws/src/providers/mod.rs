@@ -5,6 +5,7 @@ pub mod call_rates;
 pub mod cloud_control;
 pub mod custom;
 pub mod deletes;
+mod foreign_readers;
 pub mod live;
 pub mod macros;
 pub mod schedules;

@@ -4,7 +4,6 @@
 pub(crate) mod abroad;
 pub(crate) mod account;
 pub mod cloudformation;
-mod foreign_readers;
 pub mod index;
 pub mod proxy;
 

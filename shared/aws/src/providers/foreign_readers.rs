@@ -12,10 +12,10 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ForeignRead, ForeignStack, ReaderSearch};
 
-use super::cloudformation::{CloudFormation, is_missing};
+use super::adoption::{HIDDEN, parsed};
 use crate::clients::failure::Failure;
 use crate::clients::{self, ec2};
-use crate::providers::adoption::{HIDDEN, parsed};
+use crate::references::cloudformation::{CloudFormation, is_missing};
 use crate::system;
 use crate::tasks::{UNLIMITED, concurrently};
 
