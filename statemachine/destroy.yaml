@@ -23,7 +23,13 @@ steps:
 - Wait in line
 - Recover stacks
 - Did all recover?
-- Prepare
+- Prepare:
+  like: Prepare
+  Output: {moves: $exists($answer.moves)}
+- Is a move unfinished?: Its resource can be deleted in the right order only in its old stack
+  choose: {$input.moves: Take moves back, else: Destroy stacks}
+- Take moves back: Only the records change
+  call: save-state move
 
 - Destroy stacks: A stack is started as soon as all that need it are gone
   Items: $stacks

@@ -17,21 +17,23 @@ use serde_json::{Map, Value};
 
 use crate::IN_FLIGHT;
 
-/// Leaves out stacks without resources (rule T16). If one is on record, the run is refused with a hint how to
-/// destroy it.
-async fn skip_empty(invocation: &Invocation, selection: &mut Selection) -> Result<()> {
+/// Leaves out stacks without resources (rule T16). Returns those that are on record, which count as having left the app.
+pub(crate) async fn leave_out_empty(
+    invocation: &Invocation,
+    selection: &mut Selection,
+) -> Result<Vec<SelectedStack>> {
+    let mut emptied = Vec::new();
     for stack in &selection.stacks {
         let Some(notice) = stack.skipped() else { continue };
         if invocation.state.records().read(&stack.key()).await?.is_some() {
-            return Err(Error::new(
-                Code::InvalidTemplate,
-                format!("the template of stack `{}` has no resources, but the stack is deployed", stack.name),
-            )
-            .hint(format!("to remove it, run `cdkdctl destroy {}`", stack.name)));
+            selection.app.remove(&stack.key());
+            emptied.push(stack.clone());
+        } else {
+            selection.notices.push(notice);
         }
-        selection.notices.push(notice);
     }
-    selection.leave_out(|stack| stack.skipped().is_some())
+    selection.leave_out(|stack| stack.skipped().is_some())?;
+    Ok(emptied)
 }
 
 /// Checks all stacks before anything is written. Returns the paths of the assets that they publish.
@@ -40,11 +42,6 @@ pub(crate) async fn check(
     selection: &mut Selection,
     input: &DeployInput,
 ) -> Result<BTreeSet<String>> {
-    input.parameters.check(selection, (Code::UnknownParameter, "parameters"))?;
-    input.existing.check(selection, (Code::InvalidInput, "existing resources"))?;
-    if !input.options.publish_only {
-        skip_empty(invocation, selection).await?;
-    }
     for stack in &mut selection.stacks {
         stack.take_settings(input);
         // An adoption or a repeated deploy must not change the roles.

@@ -1,87 +1,91 @@
 //! Says what the run has to do with each of its stacks.
 
 use cdkd_aws::settings;
+use cdkd_core::assembly::SelectedStack;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
-use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::config::{GivenParameters, StackConfig, Templates, Tenure};
+use cdkd_core::run::documents::config::{GivenParameters, StackConfig};
+use cdkd_core::run::plan::StackReason;
 use cdkd_core::state::AppMembership;
 
 use crate::adopt::Adoption;
-use crate::former;
-use crate::redeploy::Repeated;
+use crate::former::InheritedParameters;
+use crate::members::Members;
 
-/// Returns the tenure that the input gives to a stack. `kept` is the one that it has unless it comes from an app.
-fn tenure(input: &DeployInput, stack: &SelectedStack, kept: Option<Tenure>) -> Tenure {
-    let is_app = matches!(input.source, AssemblySource::Upload(_));
-    let app = input
-        .app_name
-        .clone()
-        .filter(|_| is_app)
-        .map(|name| AppMembership { name, stage: stack.stage.clone() });
-    Tenure {
-        rollback_triggers: input.rollback_triggers.clone(),
-        expiry: input.expiry.map(|expiry| (expiry, settings::now())),
-        ..kept.unwrap_or(Tenure { app, ..Tenure::default() })
-    }
+/// All that decides the settings of the stacks, besides their assembly.
+pub(crate) struct Sources<'s> {
+    pub input: &'s DeployInput,
+    pub allowed_roles: &'s [String],
+    pub adoption: &'s Adoption,
+    pub members: &'s Members,
+    pub inherited: &'s InheritedParameters,
 }
 
-/// Returns what the run's document says about each stack, and the templates to write, byte for byte as they are in the assembly.
-pub(crate) fn stack_configs(
-    (run, allowed_roles): (&Run, &[String]),
-    input: &DeployInput,
-    (selection, adoption): (&Selection, &Adoption),
-    (repeated, followers, former): (&Repeated, &Repeated, &former::FormerStacks),
-) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
-    let mut to_write = Vec::new();
-    let configs = selection.stacks.iter().map(|stack| {
-        let (key, follows) = (stack.key(), followers.contains_key(&stack.key()));
-        let (is_former, repeat) =
-            (former.keys.contains(&key), repeated.get(&key).or_else(|| followers.get(&key)));
-        let given = GivenParameters {
-            run: input.parameters.of(stack.names()),
-            manifest: stack.parameters.clone(),
-            inherited: former.parameters.get(&key).cloned().unwrap_or_default(),
-            ignores_previous: !input.options.previous_parameters,
-            restored: repeat.and_then(|it| it.parameters.clone()),
-        };
-        let kept = repeat.map(|it| &it.tenure).or(former.tenures.get(&key)).cloned();
+impl Sources<'_> {
+    /// Returns what the run's document says about each stack, and the templates to write, byte for byte as they are in the assembly.
+    pub fn configs(&self, run: &Run, stacks: &[SelectedStack]) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
+        let mut configs = Vec::new();
+        let mut to_write = Vec::new();
+        for stack in stacks {
+            let mut config = self.config(stack);
+            if !self.input.options.publish_only {
+                let nested =
+                    stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));
+                let templates = std::iter::once((String::new(), stack.template.clone())).chain(nested);
+                to_write.extend(config.set_templates(run, templates));
+            }
+            configs.push(config);
+        }
+        (configs, to_write)
+    }
+
+    fn config(&self, stack: &SelectedStack) -> StackConfig {
+        let key = stack.key();
         let mut config = StackConfig {
-            stack: stack.name.clone(),
-            region: stack.region.clone(),
-            parameters: if input.options.publish_only || follows || is_former {
-                GivenParameters::default()
-            } else {
-                given
-            },
+            reason: if stack.included_as_dependency { StackReason::Dependency } else { StackReason::Chosen },
             tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
             termination_protection: stack.termination_protection,
             notification_arns: stack.notification_arns.clone(),
-            role: stack.role(allowed_roles),
-            templates: Templates {
-                assets: repeat.map(|it| it.assets.clone()).unwrap_or_default(),
-                ..Templates::default()
-            },
-            adopted: adoption.stacks.get(&key).cloned(),
-            existing: input
-                .existing
-                .of(stack.names())
-                .into_iter()
-                .filter(|_| !follows && !is_former)
-                .collect(),
-            repeated_revision: repeat.and_then(|it| it.digest.clone()),
-            follows,
-            is_former,
+            role: stack.role(self.allowed_roles),
+            depends_on: stack.depends_on.clone(),
+            adopted: self.adoption.stacks.get(&key).cloned(),
             stage: stack.stage.clone(),
+            unnamed_stage: stack.unnamed_stage.clone().filter(|_| self.input.options.dry_run),
             do_not_refactor: stack.do_not_refactor.clone(),
-            tenure: if follows || is_former { kept.unwrap_or_default() } else { tenure(input, stack, kept) },
+            ..StackConfig::new(&key)
         };
-        if !input.options.publish_only {
-            let nested = stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));
-            let templates = std::iter::once((String::new(), stack.template.clone())).chain(nested);
-            to_write.extend(config.set_templates(run, templates));
+        if let Some(member) = self.members.get(&key) {
+            config.reason = member.reason;
+            config.app.clone_from(&member.app);
+            config.depends_on.clone_from(&member.depends_on);
+            config.templates.assets.clone_from(&member.assets);
+            config.repeated_revision.clone_from(&member.repeated_revision);
+            config.expected_revision.clone_from(&member.expected_revision);
+        } else if config.adopted.is_some() {
+            config.reason = StackReason::Adopted;
+        } else if let (AssemblySource::Upload(_), Some(name)) = (&self.input.source, &self.input.app_name) {
+            config.app = Some(AppMembership { name: name.clone(), stage: stack.stage.clone() });
+        }
+        // The input says nothing about the stacks that the run has added by itself.
+        if config.reason != StackReason::Follower && !config.reason.leaves() {
+            self.take_input(stack, &mut config);
         }
         config
-    });
-    (configs.collect(), to_write)
+    }
+
+    fn take_input(&self, stack: &SelectedStack, config: &mut StackConfig) {
+        let (input, key) = (self.input, stack.key());
+        config.existing = input.existing.of(stack.names());
+        config.new_triggers.clone_from(&input.rollback_triggers);
+        config.expiry = input.expiry().map(|expiry| (expiry, settings::now()));
+        if !input.options.publish_only {
+            config.parameters = GivenParameters {
+                run: input.parameters.of(stack.names()),
+                manifest: stack.parameters.clone(),
+                inherited: self.inherited.get(&key).cloned().unwrap_or_default(),
+                ignores_previous: !input.options.previous_parameters,
+                restored: self.members.get(&key).and_then(|member| member.restored_parameters.clone()),
+            };
+        }
+    }
 }

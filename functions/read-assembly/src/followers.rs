@@ -1,4 +1,4 @@
-//! Adds the stacks that may have to [follow](cdkd_core::run::planning::followers) the exports of a run.
+//! Adds the stacks that may have to [follow](cdkd_core::run::planning::followers) the exports and outputs of a run.
 
 use std::collections::BTreeSet;
 
@@ -8,21 +8,28 @@ use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::is_lacking;
+use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::followers::Producers;
 use cdkd_core::{Code, Result};
 
 use crate::IN_FLIGHT;
-use crate::redeploy::{Repeated, as_selected, read_stack};
+use crate::members::{Member, Members};
+use crate::redeploy::{as_selected, read_stack};
 
-/// Adds the stacks that import from the selected ones, directly or through others, and returns them. Those without a revision
+/// Adds the stacks that import or read from the selected ones, directly or through others. Those without a revision
 /// stay outside of the run.
-pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> Result<Repeated> {
+pub(crate) async fn add(
+    invocation: &Invocation,
+    selection: &mut Selection,
+    members: &mut Members,
+) -> Result<()> {
     let mut last: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
     let (view, mut producers) = (View::new(invocation), Producers::default());
-    for region in last.iter().map(|key| &key.region).collect::<BTreeSet<_>>() {
-        producers.add(view.extracts_of(region).await?.iter(), &selection.stacks);
+    // An output can be read from any region.
+    for region in view.all_extracts().await? {
+        producers.add(region.iter(), &selection.stacks);
     }
-    let (mut seen, mut followers, mut repeated) = (last.clone(), Vec::new(), Repeated::new());
+    let (mut seen, mut followers) = (last.clone(), Vec::new());
     while !last.is_empty() {
         let next: Vec<RecordKey> =
             producers.consumers_of(&last).filter(|key| !seen.contains(key)).cloned().collect();
@@ -45,10 +52,9 @@ pub(crate) async fn add(invocation: &Invocation, selection: &mut Selection) -> R
                 continue;
             }
             followers.extend(as_selected(invocation, &key, kept.stack)?);
-            repeated.insert(key.clone(), kept.repeat);
+            members.insert(key.clone(), Member { reason: StackReason::Follower, ..kept.member });
             last.insert(key);
         }
     }
-    selection.add(followers, &producers.0)?;
-    Ok(repeated)
+    selection.add(followers, &producers.0)
 }

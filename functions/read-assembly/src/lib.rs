@@ -8,9 +8,11 @@ mod check;
 mod configs;
 mod followers;
 mod former;
-mod left;
+mod leaving;
 mod macros;
+mod members;
 mod owners;
+mod prune;
 mod redeploy;
 mod rollback;
 mod saved_plan;
@@ -33,24 +35,25 @@ use cdkd_core::name::Region;
 use cdkd_core::revision::history::Occasion;
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::config::{
-    DeployTask, RunConfig, StackConfig, StackOfLevel, StackTreeIds, Task,
+    DeployTask, ResourceRequests, RunConfig, StackOfLevel, StackTreeIds, Task,
 };
 use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::plan::{ApprovedPlan, Guards};
 use cdkd_core::run::planning::going_back::PREVIOUS;
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::queue::roster::{MOST_ADOPTED, MOST_STACKS, check_size};
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::run::steps::finish::first_items;
-use cdkd_core::run::steps::review::Review;
 use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::Record;
-use cdkd_core::{Error, Result};
+use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::adopt::Adoption;
-use crate::redeploy::Repeated;
+use crate::configs::Sources;
+use crate::members::Members;
 use crate::rollback::Rollback;
 use crate::source::StoredAssembly;
 
@@ -80,7 +83,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         dry_run: input.options.dry_run,
         ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
     });
-    let (mut repeated, mut adoption, mut rollback) = (Repeated::new(), Adoption::default(), None);
+    let (mut members, mut adoption, mut rollback) = (Members::new(), Adoption::default(), None);
     let location;
     match input.source.clone() {
         AssemblySource::Upload(uploaded) => location = uploaded,
@@ -111,11 +114,11 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             input.retain_stacks(|name| adoption.stacks.keys().any(|key| key.stack.as_str() == name));
         }
         AssemblySource::Records => {
-            (location, repeated) = redeploy::read_stacks(&invocation, &run, &input, &region).await?;
+            (location, members) = redeploy::read_stacks(&invocation, &run, &input, &region).await?;
         }
         AssemblySource::History(release) => {
             let found;
-            (location, repeated, found) =
+            (location, members, found) =
                 Box::pin(rollback::read_stacks(&invocation, &run, (&given, &mut input), &release)).await?;
             // A saved plan has to mean the same release after other deploys.
             if release == PREVIOUS {
@@ -125,7 +128,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             rollback = Some(found);
         }
     }
-    let origin = Origin { location, region, repeated, adoption, rollback };
+    let origin = Origin { location, region, members, adoption, rollback };
     Box::pin(lay_out(&invocation, &run, (&given, &input, approved), origin)).await
 }
 
@@ -134,7 +137,7 @@ struct Origin {
     location: Location,
     /// The region for stacks that do not name one.
     region: Region,
-    repeated: Repeated,
+    members: Members,
     adoption: Adoption,
     rollback: Option<Rollback>,
 }
@@ -144,7 +147,7 @@ async fn lay_out(
     invocation: &Invocation,
     run: &Run,
     (given, input, approved): (&Value, &DeployInput, Option<SavedPlan>),
-    Origin { location, region, repeated, adoption, rollback }: Origin,
+    Origin { location, region, mut members, adoption, rollback }: Origin,
 ) -> Result<Value> {
     let request = Request {
         stacks: input.stacks.clone(),
@@ -155,66 +158,75 @@ async fn lay_out(
         publish_only: input.options.publish_only,
     };
     let source = StoredAssembly::open(invocation, &location).await?;
-    let is_empty = rollback.is_some() && repeated.is_empty();
+    let is_empty = rollback.is_some() && members.is_empty();
     let mut selection = if is_empty { Selection::default() } else { source.select(request).await? };
     check_size(selection.stacks.len(), MOST_STACKS)?;
     let constructs = Constructs::new(&run.execution, &selection);
     let first =
         approved.as_ref().and_then(|plan| plan.expanded_by.clone()).unwrap_or_else(|| run.execution.clone());
     let expanded = Box::pin(macros::expand(invocation, (run, &first), &mut selection, input)).await?;
+    input.parameters.check(&selection, (Code::UnknownParameter, "parameters"))?;
+    input.existing.check(&selection, (Code::InvalidInput, "existing resources"))?;
+    let is_deployed = !input.options.publish_only;
+    let emptied =
+        if is_deployed { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
     let published =
         check::check(invocation, &mut selection, input).await.map_err(|error| constructs.locate(error))?;
-    let deploys_app = !input.options.publish_only && matches!(input.source, AssemblySource::Upload(_));
+    let deploys_app = is_deployed && matches!(input.source, AssemblySource::Upload(_));
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
-    let mut review = review(invocation, (&selection, &records), input).await?;
-    selection.notices.extend(lasting_stacks(input, &records, &invocation.settings.rules));
+    let mut task = task(invocation, &records, input, &adoption).await?;
+    owners::check_owners(invocation, &selection, input).await?;
+    let (allowed_roles, rules) = (&invocation.settings.stack_roles, &invocation.settings.rules);
+    selection.notices.extend(lasting_stacks(input, &records, rules));
     let (upload, missing) = source.upload(&published).await?;
     if run.dry_run {
         selection.warnings.extend(missing);
     }
-    let mut former = former::add(invocation, &mut selection, &records, &input.moves).await?;
-    expanded.check_inherited(&selection, &former)?;
-    review.is_after_alarm = rollback.as_ref().is_some_and(|it| it.is_after_alarm);
-    let refusals = match rollback {
-        Some(rollback) => rollback.complete(invocation, &mut selection, &mut former)?,
-        None if deploys_app => Box::pin(left::add(invocation, &mut selection, input, &mut former)).await?,
-        None => Vec::new(),
-    };
-    refuse(&mut review, run.dry_run, refusals)?;
-    let has_followers = input.options.on_export_change == OnExportChange::Follow
-        && !input.options.publish_only
-        && input.source != AssemblySource::CloudFormation;
-    let followers =
-        if has_followers { followers::add(invocation, &mut selection).await? } else { Repeated::new() };
-    let (allowed, rules) = (&invocation.settings.stack_roles, &invocation.settings.rules);
-    let ignored = selection.stacks.iter().filter_map(|stack| stack.role_warning(allowed));
-    selection.warnings.extend(ignored.filter(|_| !input.options.publish_only));
-    let (stacks, templates) = configs::stack_configs(
-        (run, allowed),
-        input,
-        (&selection, &adoption),
-        (&repeated, &followers, &former),
-    );
-    review.expects_revisions = stacks.iter().any(|stack| stack.tenure.expected_revision.is_some());
+    let inherited = former::add(invocation, &mut selection, &records, &input.moves, &mut members).await?;
+    expanded.check_inherited(&selection, &inherited)?;
+    if let Some(rollback) = rollback {
+        task.guards.is_after_alarm = rollback.is_after_alarm;
+        rollback.complete(invocation, &mut selection, &mut members)?;
+    } else if deploys_app {
+        Box::pin(prune::add(invocation, &mut selection, input, &mut members)).await?;
+    }
+    leaving::add_emptied(invocation, &mut selection, input, &mut members, &emptied).await?;
+    let follows = input.options.on_export_change == OnExportChange::Follow;
+    if follows && is_deployed && input.source != AssemblySource::CloudFormation {
+        followers::add(invocation, &mut selection, &mut members).await?;
+    }
+    let ignored = selection.stacks.iter().filter_map(|stack| stack.role_warning(allowed_roles));
+    selection.warnings.extend(ignored.filter(|_| is_deployed));
+    let sources =
+        Sources { input, allowed_roles, adoption: &adoption, members: &members, inherited: &inherited };
+    let templates;
+    (task.stacks, templates) = sources.configs(run, &selection.stacks);
     let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
     if rules.concern(&keys) {
-        review.rules = rules.clone();
+        task.guards.rules = rules.clone();
     }
     let is_saved = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
         || keys.iter().any(|key| rules.needs_saved_plan(key));
     if let Some(approved) = approved {
         approved.check_upload(&upload.version)?;
-        review.approved = Some(approved.stacks);
+        task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
     } else if run.dry_run && is_saved {
-        let plan = review.to_save.insert(SavedPlan::new(given, upload.version.clone())?);
+        let plan = task.to_save.insert(SavedPlan::new(given, upload.version.clone())?);
         plan.expanded_by = expanded.has_own_macros().then_some(first);
     }
+    let config = RunConfig {
+        run: run.clone(),
+        task: Task::Deploy(task),
+        levels: levels(&selection),
+        notices: selection.notices.clone(),
+        warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
+    };
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: source.stays_with_cdk_bootstrap(input, &selection).await?,
         upload,
         assets: selection.stacks.iter().map(|stack| (id(&stack.key()), stack.into())).collect(),
-        config: config(run, input, (&selection, &adoption), review, stacks),
+        config,
     };
     let run = Box::pin(write(invocation, run, (&document, &constructs), templates)).await?;
     respond(&Response {
@@ -241,13 +253,7 @@ fn lasting_stacks(input: &DeployInput, records: &owners::Records, rules: &Rules)
         (rules.needs_saved_plan(key) || rules.guards_data(key))
             .then(|| format!("a rule of the installation may refuse the destroy of {key} when it expires"))
     };
-    records.iter().filter(|_| matches!(input.expiry, Some(Expiry::After(_)))).filter_map(notice).collect()
-}
-
-/// Fails with the refusals. A plan may be the first thing that somebody tries, so a dry run notes them and goes on.
-fn refuse(review: &mut Review, is_dry_run: bool, refusals: Vec<Error>) -> Result<()> {
-    review.refusals.extend(refusals.iter().map(Cause::from));
-    if is_dry_run { Ok(()) } else { Error::all(refusals) }
+    records.iter().filter(|_| matches!(input.expiry(), Some(Expiry::After(_)))).filter_map(notice).collect()
 }
 
 #[derive(Serialize)]
@@ -281,61 +287,39 @@ impl Response {
     }
 }
 
-/// Returns what has to be decided about all stacks together. Refuses stacks and resources that have another owner.
-async fn review(
+/// Returns what the input asks of the run as a whole. Refuses stacks that CloudFormation has deployed.
+async fn task(
     invocation: &Invocation,
-    (selection, records): (&Selection, &owners::Records),
+    records: &owners::Records,
     input: &DeployInput,
-) -> Result<Review> {
+    adoption: &Adoption,
+) -> Result<DeployTask> {
     let refusals = owners::stacks_of_cloudformation(invocation, records).await?;
-    let mut review = Review::of(input);
-    refuse(&mut review, input.options.dry_run, refusals)?;
+    let causes = refusals.iter().map(Cause::from).collect();
+    // A plan may be the first thing that somebody tries, so a dry run notes these and goes on.
+    if !input.options.dry_run {
+        Error::all(refusals)?;
+    }
     let triggers = |(_, record): &(_, Option<Record>)| {
         input.rollback_triggers.clone().or_else(|| record.as_ref()?.deploy()?.rollback_triggers)
     };
-    review.triggers = RollbackTriggers::together(records.iter().filter_map(triggers));
-    if input.options.dry_run {
-        let stages = selection
-            .stacks
-            .iter()
-            .filter_map(|stack| Some((id(&stack.key()), stack.unnamed_stage.clone()?)));
-        review.unnamed_stages = stages.collect();
-    }
-    owners::check_owners(invocation, selection, input).await?;
-    Ok(review)
-}
-
-/// Returns what the run has to do.
-fn config(
-    run: &Run,
-    input: &DeployInput,
-    (selection, adoption): (&Selection, &Adoption),
-    review: Review,
-    stacks: Vec<StackConfig>,
-) -> RunConfig {
-    RunConfig {
-        run: run.clone(),
-        task: Task::Deploy(DeployTask {
-            // The rollback of a deploy deletes what it has created. This run has created nothing.
-            options: Options {
-                rollback: input.options.rollback && adoption.stacks.is_empty(),
-                ..input.options
-            },
-            review,
-            occasion: match input.source {
-                AssemblySource::Records if input.parameters == StackValues::default() => Occasion::Redeploy,
-                AssemblySource::Upload(_) | AssemblySource::Records => Occasion::Deploy,
-                AssemblySource::CloudFormation => Occasion::Adopt,
-                AssemblySource::History(_) => Occasion::Rollback,
-            },
-            claims: input.claims.clone(),
-            pending_outputs: input.pending_outputs.clone(),
-            stacks,
-        }),
-        levels: levels(selection),
-        notices: selection.notices.clone(),
-        warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
-    }
+    let triggers = RollbackTriggers::together(records.iter().filter_map(triggers));
+    Ok(DeployTask {
+        // The rollback of a deploy deletes what it has created. An adoption has created nothing.
+        options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
+        guards: Guards { triggers, ..Guards::of_input(input) },
+        requests: ResourceRequests::of(input),
+        occasion: match input.source {
+            AssemblySource::Records if input.parameters == StackValues::default() => Occasion::Redeploy,
+            AssemblySource::Upload(_) | AssemblySource::Records => Occasion::Deploy,
+            AssemblySource::CloudFormation => Occasion::Adopt,
+            AssemblySource::History(_) => Occasion::Rollback,
+        },
+        claims: input.claims(),
+        pending_outputs: input.pending_outputs.clone(),
+        refusals: causes,
+        ..DeployTask::default()
+    })
 }
 
 /// Writes the documents of this step. Returns the run with their digests.

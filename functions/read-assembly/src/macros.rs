@@ -12,7 +12,7 @@ use cdkd_core::run::Run;
 use cdkd_core::template::{BoundParameters, Lookups};
 use cdkd_core::{Error, Result};
 
-use crate::former::FormerStacks;
+use crate::former::InheritedParameters;
 
 /// How many stacks, and how many templates of each, are expanded at once. An account may ask CloudFormation only some times a second.
 const IN_FLIGHT: usize = 4;
@@ -32,9 +32,9 @@ impl Expanded {
     }
 
     /// Refuses renamed stacks whose macros have run without the values that they inherit.
-    pub fn check_inherited(&self, selection: &Selection, former: &FormerStacks) -> Result<()> {
+    pub fn check_inherited(&self, selection: &Selection, inherited: &InheritedParameters) -> Result<()> {
         selection.stacks.iter().try_for_each(|stack| {
-            let both = former.parameters.get(&stack.key()).zip(self.parameters.get(&stack.key()));
+            let both = inherited.get(&stack.key()).zip(self.parameters.get(&stack.key()));
             both.map_or(Ok(()), |(inherited, bound)| stack.check_inherited(inherited, bound))
         })
     }

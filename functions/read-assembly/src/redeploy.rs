@@ -10,37 +10,21 @@ use cdkd_core::assembly::description::{StackDescription, assembly};
 use cdkd_core::assembly::forget::Forgotten;
 use cdkd_core::assembly::input::{DeployInput, Location, StackValues};
 use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack};
-use cdkd_core::assets::table::AssetRedirections;
-use cdkd_core::digest::Digest;
 use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::config::Tenure;
 use cdkd_core::run::planning::followers::deleted_resource;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
-use serde_json::{Map, Value};
 
+use crate::members::{Member, Members};
 use crate::write_assembly;
-
-/// The revisions that a run repeats, by stack.
-pub(crate) type Repeated = BTreeMap<RecordKey, Repeat>;
-
-/// What a run has to know of a revision besides the assembly that is made from it.
-pub(crate) struct Repeat {
-    /// The digest of the revision, unless a rollback deploys an earlier one.
-    pub digest: Option<Digest>,
-    pub assets: AssetRedirections,
-    pub tenure: Tenure,
-    /// In a rollback, the values of the parameters.
-    pub parameters: Option<Map<String, Value>>,
-}
 
 /// A stack as it was deployed last.
 pub(crate) struct Kept {
     pub stack: StackDescription,
-    pub repeat: Repeat,
+    pub member: Member,
     /// A resource of the revision that a failed run has deleted.
     pub deleted: Option<String>,
     /// The logical ids of the resources that were left out.
@@ -53,15 +37,15 @@ pub(crate) async fn read_stacks(
     run: &Run,
     input: &DeployInput,
     region: &Region,
-) -> Result<(Location, Repeated)> {
+) -> Result<(Location, Members)> {
     let read = input.stacks.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
         Ok::<_, Error>((read_stack(invocation, &key, &input.forget).await?, key))
     });
-    let (mut stacks, mut repeated, mut forgotten) = (BTreeMap::new(), Repeated::new(), Vec::new());
+    let (mut stacks, mut repeated, mut forgotten) = (BTreeMap::new(), Members::new(), Vec::new());
     for (kept, key) in try_concurrently(UNLIMITED, read).await? {
         forgotten.extend(kept.forgotten);
-        repeated.insert(key.clone(), kept.repeat);
+        repeated.insert(key.clone(), kept.member);
         stacks.insert(key, kept.stack);
     }
     check_found(&input.forget, &forgotten, &stacks)?;
@@ -118,19 +102,14 @@ pub(crate) async fn read_stack(
         Err(error) if is_lacking(&error) => read_revision(invocation, key).await?,
         read => read?,
     };
-    let repeat = Repeat {
-        digest: Some(revision.clone().encode().digest),
-        assets: revision.assets.clone(),
-        tenure: Tenure { app: revision.app.clone(), ..Tenure::default() },
-        parameters: None,
-    };
+    let member = Member::repeating(key, &record, &revision);
     let (known, mut forgotten) = (&Recorded(&record), Vec::new());
     for (path, template) in &mut revision.templates {
         forgotten.extend(Forgotten { ids: forget, known, path }.remove_from(template)?);
     }
     Ok(Kept {
         stack: revision.description(),
-        repeat,
+        member,
         deleted: deleted_resource(&record, &revision),
         forgotten,
     })

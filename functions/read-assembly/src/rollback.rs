@@ -6,25 +6,24 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::description::assembly;
-use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::history::{Before, Histories, History, Occasion};
+use cdkd_core::revision::history::{Histories, History, Occasion};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::history::Entry;
-use cdkd_core::run::planning::going_back::{
-    Moment, PREVIOUS, Returning, deploys, moves_back, order_of, refusal,
-};
-use cdkd_core::run::planning::moves::former::partners;
-use cdkd_core::run::steps::prepare::protection;
+use cdkd_core::run::plan::StackReason;
+use cdkd_core::run::planning::going_back::selection::{Deployer, cannot_go_back, has_joined, selected};
+use cdkd_core::run::planning::going_back::{Moment, PREVIOUS, Returning, deploys, moves_back, order_of};
+use cdkd_core::run::planning::repeat::named_revision;
+use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::watch::AlarmRollback;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 
-use crate::former::{FormerStacks, expected};
-use crate::redeploy::{Repeat, Repeated};
+use crate::leaving::{self, LeavingStack};
+use crate::members::{Member, Members};
 use crate::{IN_FLIGHT, write_assembly};
 
 /// How many deploys are looked at to find the last one of an app or a person.
@@ -43,13 +42,13 @@ pub(crate) struct Rollback {
 }
 
 impl Rollback {
-    /// Gives the stacks the order that they had, and adds those to destroy. Returns the reasons for which they must not be.
+    /// Gives the stacks the order that they had, and adds those to destroy.
     pub fn complete(
         self,
         invocation: &Invocation,
         selection: &mut Selection,
-        former: &mut FormerStacks,
-    ) -> Result<Vec<Error>> {
+        members: &mut Members,
+    ) -> Result<()> {
         let when = if self.moment.is_before { "before" } else { "after" };
         selection
             .notices
@@ -64,18 +63,9 @@ impl Rollback {
         selection.warnings.extend(self.warnings);
         selection.order(&self.order)?;
         let others: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
-        // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
-        let established = self.newer.iter().filter(|(_, record)| !self.is_after_alarm && !record.is_new());
-        let refusals = established.filter_map(|(key, record)| protection(key, record));
-        let refusals = refusals
-            .map(|error| error.hint("name only the other stacks, or deploy it without the protection first"))
-            .collect();
-        former.prune(
-            invocation,
-            selection,
-            self.newer.into_iter().map(|(key, record)| (key, record, others.clone())).collect(),
-        )?;
-        Ok(refusals)
+        let newer =
+            self.newer.into_iter().map(|(key, record)| LeavingStack { key, record, after: others.clone() });
+        leaving::add(invocation, selection, members, StackReason::Leaving, newer.collect())
     }
 }
 
@@ -86,11 +76,11 @@ pub(crate) async fn read_stacks(
     run: &Run,
     (given, input): (&Value, &mut DeployInput),
     release: &str,
-) -> Result<(Location, Repeated, Rollback)> {
+) -> Result<(Location, Members, Rollback)> {
     let is_after_alarm = run.name.starts_with(AlarmRollback::PREFIX)
         && invocation.runs.documents(run).own::<AlarmRollback>().await?.is_some_and(|it| it.input == *given);
     let all = invocation.state.histories().await?;
-    let wanted = wanted(&all, input)?;
+    let wanted = selected(&all, input)?;
     let moment = if release == PREVIOUS {
         last_deploy(invocation, &wanted, input).await?
     } else {
@@ -113,33 +103,34 @@ pub(crate) async fn read_stacks(
         try_concurrently(IN_FLIGHT, reads).await?.into_iter().flatten().collect();
     let names = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, (&moment, &all))).await?;
-    let is_gone = |key: RecordKey| stacks.get(&key).is_some_and(|it| it.revision.is_none());
-    let is_first = stacks.values().all(|it| it.revision.is_none()) && anchor.keys().all(is_gone);
-    if is_first && !is_after_alarm && stacks.values().any(|it| !it.record.is_new()) {
-        return Err(refusal(format!(
-            "the run `{}` has created all of its stacks, so there is no earlier release",
-            moment.run
-        ))
-        .hint("`cdkdctl destroy` removes them"));
+    if !is_after_alarm {
+        moment.check_has_release(&stacks, &anchor)?;
     }
     input.moves.environments.extend(moves_back(&stacks)?);
     input.stacks.clear();
     warnings.extend(stacks.iter().flat_map(|(key, stack)| retained(key, stack, input)));
 
-    let (mut descriptions, mut repeated, mut newer) = (BTreeMap::new(), Repeated::new(), Vec::new());
+    let (mut descriptions, mut repeated, mut newer) = (BTreeMap::new(), Members::new(), Vec::new());
     for (key, Returning { record, revision, .. }) in stacks {
         let Some(revision) = revision else {
             newer.push((key, record));
             continue;
         };
         descriptions.insert(key.clone(), revision.description());
-        let repeat = Repeat {
-            digest: None,
+        let mut member = Member {
             assets: revision.assets,
-            tenure: expected(&record),
-            parameters: Some(revision.parameters),
+            expected_revision: Some(named_revision(Some(&record))),
+            restored_parameters: Some(revision.parameters),
+            ..Member::new(StackReason::Chosen, &key, &record)
         };
-        repeated.insert(key, repeat);
+        // A revision does not say on which stacks it has depended, but the order of its run does.
+        let of_release =
+            anchor.stacks.iter().filter(|stack| stack.key() == key).flat_map(|stack| &stack.needs);
+        let of_release: Vec<&String> = of_release.collect();
+        if !moment.is_before {
+            member.depends_on.extend(anchor.keys().filter(|other| of_release.contains(&&id(other))));
+        }
+        repeated.insert(key, member);
     }
     let location =
         write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &descriptions))
@@ -180,10 +171,11 @@ async fn left_behind(
 ) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     for key in keys {
-        let has_changed = |history| !moment.undone(&key, history).is_ok_and(<[_]>::is_empty);
         let why = match all.get(&key) {
             None if !invocation.state.records().knows(&key).await? => "it has been destroyed",
-            Some(history) if !wanted.contains_key(&key) && has_changed(history) => "it is not selected",
+            Some(history) if !wanted.contains_key(&key) && moment.has_changed(&key, history) => {
+                "it is not selected"
+            }
             _ => continue,
         };
         warnings.push(format!("{key} was part of the run `{}`, and does not go back: {why}", moment.run));
@@ -208,17 +200,7 @@ async fn add_partners(
     stacks: &mut BTreeMap<RecordKey, Returning>,
     (moment, all): (&Moment, &Histories),
 ) -> Result<()> {
-    let of = |(key, stack): (&RecordKey, &Returning)| {
-        partners(&stack.record)
-            .into_iter()
-            .map(|name| RecordKey::new(name, key.region.clone()))
-            .collect::<Vec<_>>()
-    };
-    let has_no_entry =
-        |key: &RecordKey| all.get(key).is_none_or(|it| moment.undone(key, it).is_ok_and(<[_]>::is_empty));
-    let missing: BTreeSet<RecordKey> =
-        stacks.iter().flat_map(of).filter(|key| !stacks.contains_key(key) && has_no_entry(key)).collect();
-    for key in missing {
+    for key in moment.missing_partners(stacks, all) {
         let (tree, revisions) =
             (invocation.state.records().tree(&key, &[]).await?, invocation.state.revisions(&key));
         let Some(record) = tree.merged() else { continue };
@@ -230,60 +212,30 @@ async fn add_partners(
     Ok(())
 }
 
-/// Returns the histories of the stacks that the input selects.
-fn wanted(all: &Histories, input: &DeployInput) -> Result<Histories> {
-    let mut wanted = all.clone();
-    wanted.retain(|key, _| input.region.as_ref().is_none_or(|region| *region == key.region));
-    let matches = |pattern: &String, key: &RecordKey| glob_matches(pattern, key.stack.as_str());
-    if let Some(unknown) = input.stacks.iter().find(|pattern| !wanted.keys().any(|key| matches(pattern, key)))
-    {
-        let error = Error::new(Code::StackNotFound, format!("no stack `{unknown}` has a history"));
-        return Err(error
-            .hint("`cdkdctl history` lists them by their names in AWS")
-            .suggest(unknown, wanted.keys().map(|key| key.stack.as_str())));
-    }
-    wanted
-        .retain(|key, _| input.stacks.is_empty() || input.stacks.iter().any(|pattern| matches(pattern, key)));
-    Ok(wanted)
-}
-
-/// Finds the last deploy of the named stacks, or else of the app, or else of the caller. It is never just anybody's.
+/// Finds the last deploy of the named stacks, or else of the app, or else of the caller.
 async fn last_deploy(invocation: &Invocation, histories: &Histories, input: &DeployInput) -> Result<Moment> {
-    let caller = &input.claims.started_by;
+    let deployer = Deployer::of(input);
     for (key, found) in deploys(histories).into_iter().take(SEARCHED) {
-        let entry = invocation.state.revisions(key).read_entry(found);
-        let is_meant = match &input.app_name {
-            _ if !input.stacks.is_empty() => true,
-            Some(_) => entry.await?.app == input.app_name,
-            None => !caller.is_empty() && entry.await?.claims.started_by == *caller,
-        };
-        if is_meant {
+        if deployer == Deployer::Anybody
+            || deployer.has_made(&invocation.state.revisions(key).read_entry(found).await?)
+        {
             return Ok(Moment::before(found));
         }
     }
-    let whose =
-        input.app_name.as_ref().map_or_else(|| "yours".to_owned(), |name| format!("the app `{name}`"));
-    Err(refusal(format!("the history has no deploy of {whose}"))
-        .hint("name the stacks, or a run with `--to`; `cdkdctl history` lists them"))
+    Err(deployer.has_no_deploy())
 }
 
-/// Returns the stacks that were created after a moment, in a run with one of these `members` and in one of their stages.
+/// Returns the stacks that were created after a moment, and belong to the release with these `members`.
 async fn joined_since(
     invocation: &Invocation,
     histories: &Histories,
     moment: &Moment,
     (members, entries): (&BTreeSet<RecordKey>, &[Entry]),
 ) -> Result<Vec<RecordKey>> {
-    let first = |(key, history)| Some((key, moment.undone(key, history).ok()?.first()?));
-    let new = histories
-        .iter()
-        .filter_map(first)
-        .filter(|(key, it)| it.before == Before::New && !members.contains(*key));
+    let new = moment.created_since(histories).into_iter().filter(|(key, _)| !members.contains(*key));
     let reads = new.map(|(key, found)| async move {
         let entry = invocation.state.revisions(key).read_entry(found).await?;
-        let has_joined =
-            entry.keys().any(|it| members.contains(&it)) && entries.iter().any(|it| it.stage == entry.stage);
-        Ok::<_, Error>(has_joined.then(|| key.clone()))
+        Ok::<_, Error>(has_joined(&entry, members, entries).then(|| key.clone()))
     });
     Ok(try_concurrently(IN_FLIGHT, reads).await?.into_iter().flatten().collect())
 }
@@ -300,23 +252,10 @@ async fn returning(
     if is_last {
         moment.check_is_last(key, undone)?;
     }
-    let lacks = |why: &str| {
-        refusal(format!("{key} cannot go back to before the run `{}`: {why}", first.run))
-            .hint("go back to a later run, name only the other stacks, or deploy the earlier app")
-    };
     let revision = async {
-        match &first.before {
-            Before::Revision(digest) => revisions
-                .read_earlier(digest)
-                .await?
-                .map(Some)
-                .ok_or_else(|| lacks("that revision is no longer kept")),
-            Before::New if !moment.is_of(first) && anchor.keys().any(|it| it == *key) => {
-                Err(lacks("that run has created it anew"))
-            }
-            Before::New => Ok(None),
-            Before::Other => Err(lacks("it had no revision of cdkd then")),
-        }
+        let Some(digest) = moment.revision(key, first, anchor)? else { return Ok(None) };
+        let lost = || cannot_go_back(key, first, "that revision is no longer kept");
+        revisions.read_earlier(digest).await?.map(Some).ok_or_else(lost)
     };
     let reads =
         undone.iter().map(|it| async move { Ok::<_, Error>((it.at, revisions.read_entry(it).await?)) });

@@ -4,17 +4,18 @@
 //! the same as if the deploy had locked the stacks for a moment.
 
 use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::plan::Timing;
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
 
-use crate::each;
-use crate::plans::RunPlans;
-use crate::prepare::{PrepareResponse, find_unchanged, judge};
+use crate::prepare::{PrepareResponse, find_unchanged};
 use crate::read::NO_JOURNAL;
+use crate::{each, plans, survey};
 
 /// Returns the summaries of all stacks if all are unchanged, and otherwise no summary. An error also gives no summary,
 /// because the steps under the locks meet it again and report it.
@@ -37,19 +38,20 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
     let unlocked = Run { dry_run: true, ..run.clone() };
     let without_journals: Vec<StackRef> =
         stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
-    let plans = Box::pin(RunPlans::new(invocation, &unlocked, &config, &without_journals)).await?;
-    let unchanged = Box::pin(find_unchanged(invocation, run, &plans, stacks)).await;
-    let is_unfinished = plans
+    let view = View::ahead_of_run(invocation, &unlocked, config.deploy()?);
+    let plan = Box::pin(plans::deploy(invocation, &view, &unlocked, &config, &without_journals)).await?;
+    let unchanged = Box::pin(find_unchanged(invocation, run, &plan, stacks)).await;
+    let is_unfinished = plan
         .stacks
         .iter()
-        .any(|(stack, _)| needs_recovery(&stack.record) || stack.record.has_unfinished_moves());
+        .any(|stack| needs_recovery(stack.record()) || stack.record().has_unfinished_moves());
     if is_unfinished
         || unchanged.stacks.len() < stacks.len()
-        || judge(&plans, &config).await.is_err()
+        || survey::verdict(invocation, &view, &plan, Timing::Ahead).await?.check().is_err()
         || is_busy(invocation, &keys).await?
     {
         // A run asks CloudFormation for its exports only once (rule E14).
-        return Ok(plans.view.keep_foreign_exports(run.clone()).await?.into());
+        return Ok(view.keep_foreign_exports(run.clone()).await?.into());
     }
     let run = documents.write(&unchanged).await?;
     Ok(PrepareResponse {

@@ -1,27 +1,27 @@
 //! A dry run plans all stacks of a deploy or a destroy. No stack is locked, and no record changes.
 
 use cdkd_aws::Invocation;
-use cdkd_aws::store::journal::read_journal;
+use cdkd_aws::references::View;
 use cdkd_core::error::Cause;
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Plan;
 use cdkd_core::plan::diagnostics::check_properties;
-use cdkd_core::plan::{Plan, show};
+use cdkd_core::plan::show::{self, StackView};
 use cdkd_core::references::scan;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::plan::{Action, Deployment, Refusal, RunPlan, StackPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::reports::destroy::DestroyOutlook;
 use cdkd_core::run::steps::finish::{
     ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
 };
 use cdkd_core::run::steps::resolve::PlanDocument;
-use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::run::{Document as _, Run, StackRef};
-use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 
-use crate::plans::RunPlans;
-use crate::prepare::{changed, find_unchanged};
-use crate::{each, gate, moves, names, read};
+use crate::survey::Survey;
+use crate::{each, names, plans};
 
 /// How many stacks a refusal names.
 const NAMED: usize = 20;
@@ -35,62 +35,78 @@ pub(crate) async fn deploy(
     stacks: &[StackRef],
 ) -> Result<ExecutionOutput> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-    let mut outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
-    let mut findings = Findings::default();
-    let review = &config.deploy()?.review;
+    let task = config.deploy()?;
+    let view = View::ahead_of_run(invocation, run, task);
+    let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await;
+    // A deploy would not have come as far as to make a plan.
+    let mut plan = plan.or_else(|error| Error::all(task.refusals_as_errors()).and(Err(error)))?;
+    let survey = Box::pin(Survey::take(invocation, &view, &plan, Timing::Ahead)).await?;
+    let mut verdict = Box::pin(survey.judge(invocation, &plan)).await;
+    for stack in &mut plan.stacks {
+        let prepared = verdict.stacks.remove(&id(stack.key())).unwrap_or_default();
+        stack.plan_mut().held = prepared.held;
+        stack.plan_mut().warnings.extend(prepared.warnings);
+    }
+    verdict.refusals.extend(predict(invocation, &mut plan).await);
+    let mut findings = Findings { notices: verdict.notices, ..Findings::default() };
+    findings.warnings.extend(plan.left_alone.values().flatten().cloned());
     let constructs = invocation.runs.documents(run).constructs().await?;
-    let mut refuse = |errors: Vec<Error>, warnings: &mut Vec<String>| {
-        for error in errors.into_iter().map(|error| constructs.locate(error)) {
-            let mut cause = Cause::from(&error);
-            findings.refusals.push(cause.clone());
-            // Hints name the flags of `cdkdctl deploy`, which the command that forgets resources does not have.
-            cause.hint.take_if(|_| review.only_forgets);
-            warnings.push(refusal_in_words(&cause));
+    let hint = hint_for_all_consumers(&verdict.refusals);
+    for Refusal { stack, error } in verdict.refusals {
+        let mut cause = Cause::from(&constructs.locate(error));
+        findings.refusals.push(cause.clone());
+        // Hints name the flags of `cdkdctl deploy`, which the command that forgets resources does not have.
+        cause.hint.take_if(|_| config.action() == Action::Forget);
+        match plan.stacks.iter_mut().find(|own| Some(own.key()) == stack.as_ref()) {
+            Some(own) => own.plan_mut().warnings.push(refusal_in_words(&cause)),
+            None => findings.warnings.push(refusal_in_words(&cause)),
         }
-    };
-    let (mut remarks, mut in_use) = (Vec::new(), Vec::new());
-    for (at, stack) in outlook.stacks.iter().enumerate() {
-        let (prepared, mut errors) = outlook.prepare(stack).await?;
-        in_use.extend(errors.iter().filter(|it| it.code() == Code::StackHasActiveImportsError).cloned());
-        let properties = check_properties(&stack.1.plan);
-        errors.extend(properties.errors);
-        errors.extend(names::taken(invocation, stack, outlook.stacks.get(..at).unwrap_or_default()).await);
-        let mut warnings = [prepared.warnings, properties.warnings].concat();
-        refuse(errors, &mut warnings);
-        remarks.push((prepared.held, warnings));
     }
-    let mut warnings = review.refusals.iter().map(refusal_in_words).collect();
-    refuse(outlook.refusals(), &mut warnings);
-    if review.triggers.is_some() || review.rules != Rules::default() {
-        let changed = changed(stacks, &Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await);
-        let verdicts = gate::deploy(invocation, run, &config, &outlook, &changed).await?;
-        refuse(verdicts.refusals, &mut warnings);
-        findings.notices = verdicts.notices;
+    if let Some(first) = findings.refusals.first_mut().filter(|_| hint.is_some()) {
+        first.hint = hint;
     }
-    // A client reports the first refusal, so its hint has to name the consumers of all stacks.
-    if let (Err(all), Some(first)) = (scan::together(in_use), findings.refusals.first_mut())
-        && first.code == all.code().name()
-    {
-        first.hint = all.hint_text().map(str::to_owned);
-    }
-    findings.warnings = warnings;
-    findings.refusals.extend(review.refusals.iter().cloned());
-    for ((_, planned), (held, warnings)) in outlook.stacks.iter_mut().zip(remarks) {
-        planned.plan.held = held;
-        planned.plan.warnings.extend(warnings);
-    }
-    for ((_, planned), shown) in outlook.stacks.iter().zip(outlook.shown().await) {
-        findings.add(&planned.plan, planned.document(&run.execution), shown);
-    }
-    if let Some(mut saved) = review.to_save.clone() {
-        saved.stacks = outlook.bases.into_iter().map(|(key, basis)| (id(&key), basis)).collect();
+    findings.shown = plan.views(&survey.surroundings());
+    if let Some(mut saved) = task.to_save.clone() {
+        let bases = plan.stacks.iter().filter_map(|stack| Some((id(stack.key()), stack.basis.clone()?)));
+        saved.stacks = bases.collect();
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
+    let mut masked: Vec<Plan> = plan.stacks.iter().map(|stack| stack.plan().clone()).collect();
+    show::mask_earlier_secrets(&mut masked);
+    for (Deployment { mut planned, .. }, masked) in plan.into_deployments().zip(masked) {
+        planned.plan = masked;
+        findings.plans.push(planned.document(&run.execution));
+    }
     let response = findings.write(invocation, run, &config, None).await?;
-    if config.deploy()?.options.fail {
+    if task.options.fail {
         no_changes(&response.stacks, &run.document(TEXT), &response.result)?;
     }
     Ok(response)
+}
+
+/// Returns what AWS will probably refuse. A deploy does not check this, because AWS has the last word.
+async fn predict(invocation: &Invocation, plan: &mut RunPlan<'_>) -> Vec<Refusal> {
+    let mut refusals = Vec::new();
+    for position in 0..plan.stacks.len() {
+        let deployments: Vec<&Deployment> = plan.deployments().take(position + 1).collect();
+        let Some((deployment, earlier)) = deployments.split_last() else { continue };
+        let properties = check_properties(&deployment.planned.plan);
+        let taken = names::taken(invocation, deployment, earlier).await;
+        let stack = &mut plan.stacks[position];
+        stack.plan_mut().warnings.extend(properties.warnings);
+        let errors = properties.errors.into_iter().chain(taken);
+        refusals.extend(errors.map(|error| Refusal { stack: Some(stack.key().clone()), error }));
+    }
+    refusals
+}
+
+/// Returns a hint that names the consumers of all stacks, if the first refusal is about consumers. A client reports only that one.
+fn hint_for_all_consumers(refusals: &[Refusal]) -> Option<String> {
+    let is_in_use = |error: &&Error| error.code() == Code::StackHasActiveImportsError;
+    let errors = refusals.iter().map(|refusal| &refusal.error);
+    errors.clone().next().filter(is_in_use)?;
+    let all = scan::together(errors.filter(is_in_use).cloned().collect()).err()?;
+    all.hint_text().map(str::to_owned)
 }
 
 /// Keeps a plan, and returns its id.
@@ -105,46 +121,31 @@ fn refusal_in_words(Cause { message, hint, .. }: &Cause) -> String {
     format!("{}{message}{hint}", show::REFUSED)
 }
 
-/// Plans the deletes of all stacks, also of resources that are only in the journal of a run that died.
-pub(crate) async fn destroy(
-    invocation: &Invocation,
-    run: &Run,
-    stacks: &[StackRef],
-) -> Result<ExecutionOutput> {
+/// Plans the deletes of all stacks.
+pub(crate) async fn destroy(invocation: &Invocation, run: &Run) -> Result<ExecutionOutput> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-    let task = config.destroy()?;
-    let found = each(stacks, |stack| async move {
-        let key = stack.key();
-        let journal = read_journal(invocation, &key).await?;
-        let (found, paths) = read::records_and_paths(invocation, &key, journal.changes).await?;
-        let open: Vec<String> = journal.open.iter().map(|open| open.intent.logical_id.clone()).collect();
-        Ok::<_, Error>((found.root.unwrap_or_else(|| Record::new(&key)), key, open, paths))
-    });
-    let (mut outlook, mut findings) = (DestroyOutlook::new(task), Findings::default());
-    for (record, key, open, paths) in Error::collect(found.await)? {
-        let plan = outlook.plan(task, &key, &record, &open)?;
-        if !task.retain_all {
-            let refusals = moves::refusals_of_destroy(invocation, &key, &record, &config.stacks()).await?;
-            outlook.refusals.extend(refusals.iter().map(Cause::from));
-        }
-        let account = Some(invocation.settings.account.to_string());
-        let mut shown = show::view(&plan, &show::Around { account, paths, ..show::Around::default() });
-        // Even a stack without resources loses its record.
-        shown.changes = true;
-        findings.add(&plan, PlanDocument::new(&run.execution, plan.clone(), None), shown);
-    }
-    let verdicts = Box::pin(gate::destroy(invocation, run, task, &config.stacks())).await?;
-    outlook.refusals.extend(verdicts.refusals.iter().map(Cause::from));
-    (findings.notices, findings.plan_id) = (verdicts.notices, verdicts.plan_id);
+    let plan = Box::pin(plans::destroy(invocation, &config)).await?;
+    let view = View::new(invocation);
+    let survey = Box::pin(Survey::take(invocation, &view, &plan, Timing::Ahead)).await?;
+    let verdict = Box::pin(survey.judge(invocation, &plan)).await;
+    let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();
+    let outlook = DestroyOutlook::new(plan.stacks.iter().map(StackPlan::plan), refusals);
+    let document = |stack: &StackPlan| PlanDocument::new(&run.execution, stack.plan().clone(), None);
+    let findings = Findings {
+        plans: plan.stacks.iter().map(document).collect(),
+        shown: plan.views(&survey.surroundings()),
+        notices: verdict.notices,
+        plan_id: verdict.plan_id,
+        ..Findings::default()
+    };
     findings.write(invocation, run, &config, Some(outlook)).await
 }
 
 /// What a dry run has found out about its stacks, in their order.
 #[derive(Default)]
 struct Findings {
-    summaries: Vec<StackSummary>,
     plans: Vec<PlanDocument>,
-    shown: Vec<show::StackView>,
+    shown: Vec<StackView>,
     /// The warnings about the run as a whole.
     warnings: Vec<String>,
     notices: Vec<String>,
@@ -153,16 +154,6 @@ struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, plan: &Plan, document: PlanDocument, shown: show::StackView) {
-        self.summaries.push(StackSummary {
-            changes: Some(shown.changes),
-            counts: Some(plan.counts()),
-            ..StackSummary::new(&plan.key, Outcome::Planned)
-        });
-        self.plans.push(document);
-        self.shown.push(shown);
-    }
-
     /// Writes the plans, their text and the result. Returns the response of the execution.
     async fn write(
         self,
@@ -171,7 +162,13 @@ impl Findings {
         config: &RunConfig,
         destroy: Option<DestroyOutlook>,
     ) -> Result<ExecutionOutput> {
-        let Self { summaries, plans, shown, warnings, notices: verdicts, refusals, plan_id } = self;
+        let Self { plans, shown, warnings, notices: verdicts, refusals, plan_id } = self;
+        let summary = |(plan, view): (&PlanDocument, &StackView)| StackSummary {
+            changes: Some(view.changes),
+            counts: Some(plan.counts),
+            ..StackSummary::new(&RecordKey::new(plan.stack.clone(), plan.region.clone()), Outcome::Planned)
+        };
+        let summaries: Vec<StackSummary> = plans.iter().zip(&shown).map(summary).collect();
         let notices = [&config.notices[..], &verdicts].concat();
         let documents = invocation.runs.documents(run);
         let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
-use cdkd_aws::references::{EstateEffects, View};
+use cdkd_aws::references::EstateEffects;
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::lifecycle::Pending;
@@ -13,64 +13,17 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
-use cdkd_core::references::dependents::How;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::imports::RecordAction;
-use cdkd_core::references::proxy;
-use cdkd_core::references::scan::{self, Consumer, Intent as Scanned, Scan};
 use cdkd_core::run::planning::intent::{
     begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all,
 };
 use cdkd_core::run::steps::begin::Begun;
-use cdkd_core::run::steps::prepare::held;
 use cdkd_core::run::steps::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use tokio::sync::Mutex;
-
-/// Looks for consumers in a run without the step `prepare`. If one that is already on record forbids the run,
-/// the run is refused before it has changed a record.
-pub(crate) async fn check_consumers_early(invocation: &Invocation, planned: &Planned) -> Result<()> {
-    check_importers(invocation, planned).await?;
-    check_consumers(&View::new(invocation), planned, |_| false, |_| false).await.map(drop)
-}
-
-/// Refuses a plan that takes a name or a resource away from other stacks. Those `inside` the run get their turn first, unless they
-/// keep a retired export. Returns the exports that have to stay for them until the clean-up.
-pub(crate) async fn check_consumers(
-    view: &View<'_>,
-    planned: &Planned,
-    inside: impl Fn(&Consumer) -> bool,
-    is_retired: impl Fn(&Consumer) -> bool,
-) -> Result<Vec<String>> {
-    let (key, difference) = (&planned.plan.key, planned.difference());
-    let (lost, mut exports) = (difference.lost(), Vec::new());
-    let names: Vec<String> =
-        lost.iter().filter(|it| it.affects_all_importers()).map(|it| it.name.clone()).collect();
-    if !names.is_empty() {
-        let found = view.consumers(key, Some(&names)).await?;
-        exports = held(&difference, &found, &inside);
-        scan::refuse(key, &found.without(&inside), Scanned::Withdraw(&lost))?;
-    }
-    if !planned.removed.is_empty() {
-        let mut found = view.dependents(key, &planned.removed).await?;
-        found.take(|it| inside(&it.consumer) && !(it.how == How::Exports && is_retired(&it.consumer)));
-        found.refuse(key)?;
-    }
-    Ok(exports)
-}
-
-/// Returns the stacks of CloudFormation that import what has to leave the proxy stack.
-pub(crate) async fn importers(invocation: &Invocation, planned: &Planned) -> Result<Scan> {
-    let leaving = planned.plan.proxy.as_ref().map(|proxy| proxy.leaving.clone()).unwrap_or_default();
-    invocation.cloudformation.importers(&planned.plan.key, leaving).await
-}
-
-/// Refuses a plan that these stacks forbid. CloudFormation has the last word, when `provision` changes the proxy stack.
-pub(crate) async fn check_importers(invocation: &Invocation, planned: &Planned) -> Result<()> {
-    proxy::refuse(&planned.plan.key, &importers(invocation, planned).await?)
-}
 
 /// Writes the intent of a deploy, looks at other stacks, and takes the intent back if they forbid it.
 /// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.

@@ -3,49 +3,30 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::input::moves::MoveResources;
-use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
-use cdkd_core::run::planning::moves::{Ambiguity, Move, Mover, Newcomer, UnmadeEntries};
-use cdkd_core::run::reports::destroy::{destinations, former_stacks, unfinished_departure, unfinished_move};
+use cdkd_core::run::documents::config::DeployTask;
+use cdkd_core::run::planning::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::steps::resolve::UnplannedStack;
-use cdkd_core::run::steps::review::Review;
 use cdkd_core::safeguard::Safeguard;
-use cdkd_core::state::Record;
 use cdkd_core::state::tree::key_of;
-use cdkd_core::{Error, Kind, Result};
+use cdkd_core::{Kind, Result};
 
 use crate::plans::planned_stacks;
 use crate::read;
 
-#[derive(Default)]
-pub(crate) struct Moves {
-    /// The moves that a deploy makes.
-    pub decided: Vec<Move>,
-    /// Only in a dry run: the moves that `auto` would add.
-    pub offered: Vec<Move>,
-    pub ambiguities: Vec<Ambiguity>,
-    pub refusals: Vec<Error>,
-    pub unmade: UnmadeEntries,
-}
-
-impl Moves {
-    /// Whether a resource leaves a stack or enters it.
-    pub fn involve(&self, key: &RecordKey) -> bool {
-        self.decided.iter().any(|it| it.leaves(key) || it.enters(key))
-    }
-}
-
 /// Decides the moves, and gives the stacks the records that they will have afterwards.
 pub(crate) async fn decide(
-    (invocation, run, view): (&Invocation, &Run, &View<'_>),
-    review: &Review,
+    invocation: &Invocation,
+    run: &Run,
+    view: &View<'_>,
+    task: &DeployTask,
     stacks: &mut [UnplannedStack],
 ) -> Result<Moves> {
-    let wanted = &review.moves;
+    let wanted = &task.requests.moves;
     let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
     if !run.dry_run && !is_unfinished && *wanted == MoveResources::default() {
         return Ok(Moves::default());
@@ -79,7 +60,7 @@ pub(crate) async fn decide(
     }
     take_records(stacks, &mover);
     Ok(Moves {
-        refusals: mover.refusals(&review.allow_data_loss),
+        refusals: mover.refusals(&task.guards.data.allowed),
         decided: mover.moves,
         offered,
         ambiguities,
@@ -166,26 +147,4 @@ async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStac
         }
     }
     Ok(plans)
-}
-
-/// Returns the reasons for which moves that are not finished forbid the destroy of a stack. `all` are the stacks of the run.
-pub(crate) async fn refusals_of_destroy(
-    invocation: &Invocation,
-    key: &RecordKey,
-    record: &Record,
-    all: &[RecordKey],
-) -> Result<Vec<Error>> {
-    let mut errors = Vec::new();
-    for former in former_stacks(key, record) {
-        let there = read::records_with(invocation, &former, Vec::new()).await?.root;
-        errors.extend(
-            there.and_then(|there| unfinished_move((key, record), (&former, &there), all.contains(&former))),
-        );
-    }
-    // If the destination is destroyed in the same run, its own check above refuses that.
-    for new in destinations(key, record).into_iter().filter(|new| !all.contains(new)) {
-        let there = read::records_with(invocation, &new, Vec::new()).await?.root;
-        errors.extend(there.and_then(|there| unfinished_departure((key, record), (&new, &there))));
-    }
-    Ok(errors)
 }

@@ -7,7 +7,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::Error;
 use cdkd_core::plan::Operation;
 use cdkd_core::plan::diagnostics::{FixedName, fixed_names};
-use cdkd_core::run::steps::resolve::{Planned, UnplannedStack};
+use cdkd_core::run::plan::Deployment;
 
 use crate::each;
 
@@ -18,15 +18,15 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns an error for each name of a stack that is taken. `earlier` are the stacks before it, which may give a name up in time.
 pub(crate) async fn taken(
     invocation: &Invocation,
-    (stack, planned): &(UnplannedStack, Planned),
-    earlier: &[(UnplannedStack, Planned)],
+    Deployment { stack, planned }: &Deployment,
+    earlier: &[&Deployment],
 ) -> Vec<Error> {
     let key = stack.key();
     let is_given_up = |wanted: &FixedName<'_>| {
         let mut deletes = earlier
             .iter()
-            .filter(|(other, _)| other.key().region == key.region)
-            .flat_map(|(_, other)| &other.plan.deletes);
+            .filter(|other| other.stack.key().region == key.region)
+            .flat_map(|other| &other.planned.plan.deletes);
         deletes.any(|step| {
             step.operation == Operation::Delete
                 && step.type_name == wanted.step.type_name

@@ -1,30 +1,27 @@
-//! `prepare` refuses a run that consumers outside of it forbid, before anything is touched. It also finds the
-//! stacks that have nothing to do.
+//! `prepare` plans and judges a run before anything is touched. It also finds the stacks that have nothing to do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_aws::references::View;
 use cdkd_aws::store::protocol::drive;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
-use cdkd_core::input::options::Approval;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::changes_permissions;
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::ReleasedExports;
-use cdkd_core::references::scan;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
-use cdkd_core::run::steps::prepare::{Prepared, PreparedStack, protection};
+use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::Serialize;
 
 use crate::intent::{HandshakeEffects, Participant};
-use crate::plans::RunPlans;
-use crate::{each, gate, moves, read};
+use crate::{each, plans, survey};
 
 /// What later steps have to know.
 #[derive(Serialize)]
@@ -51,34 +48,44 @@ impl From<Run> for PrepareResponse {
     }
 }
 
-/// Plans all stacks, and refuses the run if stacks outside of it forbid it. Writes only to the runs bucket.
+/// Refuses an adoption before CloudFormation gives anything up.
+pub(crate) async fn adoption(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<PrepareResponse> {
+    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
+    // Nothing is locked yet, so the records are read as in a dry run.
+    let unlocked = Run { dry_run: true, ..run.clone() };
+    let view = View::ahead_of_run(invocation, &unlocked, config.deploy()?);
+    let plan = Box::pin(plans::deploy(invocation, &view, &unlocked, &config, stacks)).await?;
+    survey::verdict(invocation, &view, &plan, Timing::Ahead).await?.check()?;
+    Ok(run.clone().into())
+}
+
+/// Plans and judges a deploy. Writes only to the runs bucket.
 pub(crate) async fn deploy(
     invocation: &Invocation,
     run: &Run,
     stacks: &[StackRef],
 ) -> Result<PrepareResponse> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-    let outlook = Box::pin(RunPlans::new(invocation, run, &config, stacks)).await?;
-    let unchanged = Box::pin(find_unchanged(invocation, run, &outlook, stacks)).await;
-    let mut prepared = judge(&outlook, &config).await?;
-    let watched_since = config.deploy()?.review.triggers.as_ref().map(|_| settings::now());
-    Error::all(
-        gate::deploy(invocation, run, &config, &outlook, &changed(stacks, &unchanged)).await?.refusals,
-    )?;
+    let view = View::ahead_of_run(invocation, run, config.deploy()?);
+    let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await?;
+    let unchanged = Box::pin(find_unchanged(invocation, run, &plan, stacks)).await;
+    let watched_since = plan.guards.triggers.as_ref().map(|_| settings::now());
+    let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
+    verdict.check()?;
+    let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
     }
-    let plans = outlook.stacks.iter().map(|(_, planned)| &planned.plan);
-    let granting = plans.filter(|plan| plan.applies.iter().any(changes_permissions));
-    for stack in config.dependents_of(&granting.map(|plan| id(&plan.key)).collect()) {
-        prepared.entry(stack).or_default().follows_permissions = true;
-    }
-    let known = outlook.view.keep_foreign_exports(run.clone()).await?;
+    let known = view.keep_foreign_exports(run.clone()).await?;
     let prepared = Prepared {
-        moves: outlook.moves.decided,
+        moves: plan.moves.decided,
         watched_since,
         locks: invocation.runs.documents(run).known_locks(),
-        ..Prepared::new(&run.execution, &outlook.released, prepared)
+        ..Prepared::new(&run.execution, &plan.released, prepared)
     };
     let documents = invocation.runs.documents(&known);
     let listed = async {
@@ -95,54 +102,25 @@ pub(crate) async fn deploy(
     })
 }
 
-/// Returns the stacks that may change.
-pub(crate) fn changed(stacks: &[StackRef], unchanged: &UnchangedStacks) -> Vec<RecordKey> {
-    stacks.iter().map(StackRef::key).filter(|key| unchanged.of(key).is_none()).collect()
-}
-
-/// Refuses what other stacks or the review forbid. Returns what the steps of the stacks have to know, by their ids.
-pub(crate) async fn judge(
-    outlook: &RunPlans<'_>,
-    config: &RunConfig,
-) -> Result<BTreeMap<String, PreparedStack>> {
-    let (mut prepared, mut refused) = (BTreeMap::new(), Vec::new());
-    for stack in &outlook.stacks {
-        let (of, errors) = outlook.prepare(stack).await?;
-        refused.extend(errors);
-        if of != PreparedStack::default() {
-            prepared.insert(id(stack.0.key()), of);
-        }
-    }
-    scan::together(refused)?;
-    Error::all(outlook.refusals())?;
-    let review = &config.deploy()?.review;
-    if review.require_approval != Approval::Never {
-        review.check_approval(&outlook.shown().await)?;
-    }
-    Ok(prepared)
-}
-
 /// Returns the stacks that can skip their steps. A stack that cannot be evaluated reports that in its own steps.
 pub(crate) async fn find_unchanged(
     invocation: &Invocation,
     run: &Run,
-    plans: &RunPlans<'_>,
+    plan: &RunPlan<'_>,
     stacks: &[StackRef],
 ) -> UnchangedStacks {
     let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
-    let summaries = plans
-        .left_alone
-        .iter()
-        .map(|key| (StackSummary::new(key, Outcome::Unchanged), StackReport::default()));
-    unchanged.stacks.extend(summaries);
+    for (key, warning) in &plan.left_alone {
+        let report = StackReport { warnings: Vec::from_iter(warning.clone()), ..StackReport::default() };
+        unchanged.stacks.push((StackSummary::new(key, Outcome::Unchanged), report));
+    }
     // The plans were made from records that have the moves only in memory.
-    if !plans.moves.decided.is_empty() {
+    if !plan.moves.decided.is_empty() {
         return unchanged;
     }
-    let stacks: Vec<&StackRef> =
-        stacks.iter().filter(|stack| !plans.left_alone.contains(&stack.key())).collect();
+    let stacks: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
     let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
-    for ((stack, planned), given) in plans.stacks.iter().zip(stacks) {
+    for (Deployment { stack, planned }, given) in plan.deployments().zip(stacks) {
         let idle = invocation
             .lookups
             .evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned))
@@ -153,7 +131,7 @@ pub(crate) async fn find_unchanged(
         }
     }
     for (summary, report) in &mut unchanged.stacks {
-        report.warnings.extend(plans.notes(&summary.key()));
+        report.warnings.extend(plan.moves.notes(&summary.key()));
     }
     unchanged
 }
@@ -161,26 +139,20 @@ pub(crate) async fn find_unchanged(
 /// Before any stack is destroyed, withdraws the exports of all of them and scans for consumers outside of the
 /// run. Otherwise a later stack might be refused when the first ones are gone. A refusal leaves every record
 /// as it was found.
-pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Run> {
+pub(crate) async fn destroy(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+) -> Result<PrepareResponse> {
     let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
-    let records = Error::collect(each(&keys, |key| read::records(invocation, run, key, None)).await)?;
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let task = config.destroy()?;
     if task.hand_over {
         Error::collect(each(&keys, |key| check_handed_over(invocation, key)).await)?;
     }
-    // Forgetting a stack deletes none of its resources, so they need no protection.
-    if !task.retain_all {
-        let mut errors = Vec::new();
-        for (key, record) in
-            keys.iter().zip(&records).filter_map(|(key, found)| Some((key, found.root.as_ref()?)))
-        {
-            errors.extend(protection(key, record));
-            errors.extend(moves::refusals_of_destroy(invocation, key, record, &keys).await?);
-        }
-        Error::all(errors)?;
-    }
-    Error::all(Box::pin(gate::destroy(invocation, run, task, &keys)).await?.refusals)?;
+    let plan = Box::pin(plans::destroy(invocation, &config)).await?;
+    survey::verdict(invocation, &View::new(invocation), &plan, Timing::BeforeHandshake).await?.check()?;
+    let moves = plan.moves.decided;
 
     let results = Session::work_on_all(invocation, run, stacks, async |sessions| {
         let entered: Vec<_> = sessions.iter().zip(stacks).collect();
@@ -200,7 +172,9 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stacks: &[StackR
     let prepared =
         Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
     let documents = invocation.runs.documents(run);
-    documents.write(&Prepared { locks: documents.known_locks(), ..prepared }).await
+    let count = Some(moves.len()).filter(|count| *count > 0);
+    let run = documents.write(&Prepared { locks: documents.known_locks(), moves, ..prepared }).await?;
+    Ok(PrepareResponse { moves: count, ..run.into() })
 }
 
 /// Refuses to hand a stack over that CloudFormation has not imported. Its consumers would be left without a producer.

@@ -1,6 +1,7 @@
 //! This module reads what a plan is made from: templates, records, and facts about the account.
 
-use crate::BTreeMap;
+use std::collections::BTreeMap;
+
 use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::other_stacks::OtherStacks;

@@ -14,16 +14,16 @@ use cdkd_core::input::options::LockTimeout;
 use cdkd_core::lifecycle::needs_recovery;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::plan::Retained;
-use cdkd_core::protocol::handshake::{ExportLoss, StackIntent};
+use cdkd_core::protocol::handshake::StackIntent;
 use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::export_state::lock_of;
-use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::references::{dependents, proxy, scan};
+use cdkd_core::references::{proxy, scan};
 use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
+use cdkd_core::run::plan::{Surroundings, check_destroy, warning_of_destroy};
 use cdkd_core::run::planning::intent::destroy_intent;
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
-use cdkd_core::run::queue::order::{self, Needs, Reads, Uses};
+use cdkd_core::run::queue::order::{self, Needs, Uses};
 use cdkd_core::run::queue::roster::{MOST_STACKS, check_size};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::{Run, RunOperation, StackRef};
@@ -105,9 +105,9 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
                 Attempt::Locked(begun) => begun,
                 Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
             };
-            let order = uses(invocation, &begun).await;
+            let order = uses(invocation, &begun).await.and(config.deploy()?.emptied_stacks(config.order()));
             let recover = begun.iter().any(|one| one.recover);
-            let reviews = config.deploy()?.review.is_needed()
+            let reviews = config.deploy()?.needs_preparing()
                 || begun
                     .iter()
                     .any(|one| one.record.has_unfinished_moves() || !one.record.retired().is_empty());
@@ -267,7 +267,7 @@ async fn load(
 async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
     let keys: Vec<RecordKey> = begun.iter().map(|one| one.stack.key()).collect();
     if begun.len() < 2 {
-        return Uses::on_record(keys, [], Reads::Strong);
+        return Uses::on_record(keys, [], RunOperation::Deploy);
     }
     let has_nested =
         |one: &LockedStack| one.record.resources().any(|(_, state)| state.resource_type() == NESTED);
@@ -278,7 +278,7 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
     let nested = invocation.state.records().read_all(nested.collect()).await;
     let own = keys.iter().zip(begun).map(|(key, one)| (key, &one.record));
     let nested = nested.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
-    Uses::on_record(keys.iter().cloned(), own.chain(nested), Reads::Strong)
+    Uses::on_record(keys.iter().cloned(), own.chain(nested), RunOperation::Deploy)
 }
 
 /// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (rule E34), and writes
@@ -297,20 +297,12 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     let (keys, notices) = find_all(invocation, &estate, &input).await?;
     let records = read_own(invocation, &estate, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
-    let scanned = async {
-        if !input.hand_over {
-            let retained = Retained { listed: &input.retain, all: input.retain_all };
-            refuse(invocation, &estate, &keys, &records, &retained).await?;
-        }
-        // A stack that is only forgotten leaves its proxy stack as it is.
-        if input.retain_all { Ok(()) } else { refuse_for_importers(invocation, &keys, &records).await }
-    };
     let mut refusals = Vec::new();
-    match scanned.await {
-        Err(error) if run.dry_run && error.kind() != Kind::Retryable => refusals.push(Cause::from(&error)),
-        other => other?,
+    let mut warnings = input.warnings.clone();
+    // The verdict on the plan has the same refusals and readers.
+    if !run.dry_run {
+        warnings.extend(Box::pin(look_at_others(invocation, &estate, &input, &keys, &records)).await?);
     }
-    let mut warnings = input.warnings;
     if run.dry_run {
         let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
         for locked in locks.iter().flatten() {
@@ -323,7 +315,7 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     }
 
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
-    let uses = Uses::on_record(keys.iter().cloned(), readable, Reads::All);
+    let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
     let level = |level: Vec<Needs<'_>>| {
         level.into_iter().map(|(key, needs)| StackOfLevel::new(key, needs)).collect::<Vec<_>>()
     };
@@ -463,61 +455,64 @@ async fn read_own(
     invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
 }
 
-/// Refuses what consumers outside of the run forbid. They are looked for again under the locks, but here
-/// nothing has been touched yet.
-async fn refuse(
+/// Refuses what consumers outside of the run forbid, and returns warnings about its readers. Consumers are looked for again under the
+/// locks, but here nothing has been touched yet.
+async fn look_at_others(
     invocation: &Invocation,
     estate: &Estate,
+    input: &DestroyInput,
+    keys: &[RecordKey],
+    records: &BTreeMap<RecordKey, Result<Record>>,
+) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if !input.hand_over {
+        let retained = Retained { listed: &input.retain, all: input.retain_all };
+        let producers = producers(keys, records, &retained)?;
+        let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
+        let view = View::over(invocation, estate);
+        let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
+        let regions =
+            if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
+        let around = Surroundings {
+            records: regions.iter().flat_map(|region| region.iter()).collect(),
+            locks,
+            now: settings::now(),
+            ..Surroundings::default()
+        };
+        check_destroy(&producers.iter().collect::<Vec<_>>(), keys, &around)?;
+        warnings.extend(keys.iter().filter_map(|key| warning_of_destroy(key, keys, &around.records)));
+    }
+    // A stack that is only forgotten leaves its proxy stack as it is.
+    if !input.retain_all {
+        refuse_for_importers(invocation, keys, records).await?;
+    }
+    Ok(warnings)
+}
+
+/// Returns the intents of the stacks from which others may have something.
+fn producers(
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
     retained: &Retained<'_>,
-) -> Result<()> {
-    let inside = |key: &RecordKey| keys.contains(&lock_of(key));
+) -> Result<Vec<StackIntent>> {
+    let mut producers = Vec::new();
     for key in keys {
         if let Some(Err(error)) = records.get(key) {
             return Err(error.clone());
         }
-    }
-    let intent_of = |key: &RecordKey| {
-        let own = records.iter().filter(|(one, _)| lock_of(one) == *key);
-        let own = own.map(|(one, record)| {
-            Some((path_of(key, one).unwrap_or_default().to_owned(), record.clone().ok()?))
-        });
-        let whole = own.clone().all(|record| record.is_some());
-        let intent = destroy_intent(key, &own.flatten().collect(), retained);
-        // Nobody can have anything from a stack without exports and exposed resources, so the other stacks do not matter (rule E38).
-        (!whole || intent.takes == ExportLoss::All || !intent.removed.is_empty()).then_some(intent)
-    };
-    let producers: Vec<StackIntent> = keys.iter().filter_map(intent_of).collect();
-    let Some(StackIntent { key: first, .. }) = producers.first() else { return Ok(()) };
-    // If a stack of the run is locked, `begin` will fail to lock it.
-    let outside: Vec<&RecordKey> =
-        estate.locks.iter().map(|(key, _)| key).filter(|key| !inside(key)).collect();
-    let locks = each(&outside, |key| invocation.state.records().read_lock(key)).await;
-    let locks = outside.into_iter().zip(&locks);
-    let held = locks.filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)));
-    scan::check_locks(first, held, settings::now())?;
-    let own: Vec<(&RecordKey, Result<RecordReferences>)> = records
-        .iter()
-        .map(|(key, record)| (key, record.as_ref().map(RecordReferences::of).map_err(Clone::clone)))
-        .collect();
-    let view = View::over(invocation, estate);
-    let others = view.all_extracts().await?;
-    let all = || {
-        let others = others.iter().flat_map(|region| region.iter()).filter(|(key, _)| !inside(key));
-        others.chain(own.iter().map(|(key, extract)| (*key, extract.as_ref())))
-    };
-    let (mut scans, mut held) = (BTreeMap::new(), Vec::new());
-    for StackIntent { key, removed, .. } in &producers {
-        scans.insert(key.clone(), scan::consumers(key, None, all())?.without(|it| inside(&it.key)));
-        if !removed.is_empty() {
-            let mut found = dependents::find(key, removed, all())?;
-            found.take(|it| inside(&it.consumer.key));
-            held.extend(found.refuse(key).err());
+        let mut readable = BTreeMap::new();
+        let mut is_whole = true;
+        for (own, record) in records.iter().filter(|(own, _)| lock_of(own) == *key) {
+            is_whole &= record.is_ok();
+            let path = path_of(key, own).unwrap_or_default().to_owned();
+            readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
+        }
+        let intent = destroy_intent(key, &readable, retained);
+        if !is_whole || intent.takes_from_others() {
+            producers.push(intent);
         }
     }
-    scan::refuse_destroy(&scans)?;
-    scan::together(held)
+    Ok(producers)
 }
 
 /// Refuses what stacks of CloudFormation forbid that import from the proxy stacks.

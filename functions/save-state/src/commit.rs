@@ -166,7 +166,7 @@ async fn deployed(
     let mut warnings = commit::warnings((plan, &planned.stack), &evaluation, &records.record, &steps);
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
     let without_handlers = !begun.may_call_handlers(plan);
-    if planned.stack.inputs.config.is_former && cleaned && !left_over {
+    if planned.stack.inputs.config.reason.leaves() && cleaned && !left_over {
         warnings.extend(remove(session, &mut records).await?);
         let counts = Some(plan.counts_after(&records.record, &steps));
         let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };

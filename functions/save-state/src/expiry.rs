@@ -1,71 +1,73 @@
-//! The schedule warns of stacks that are about to expire. A later pass starts their destroy.
+//! The schedule warns of stacks that are about to [expire](cdkd_core::run::planning::expiry). A later pass starts their destroy.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::clients::topics::publish;
 use cdkd_aws::references::View;
 use cdkd_aws::store::Condition;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::{Invocation, settings};
-use cdkd_core::digest::Digest;
-use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::scan;
+use cdkd_core::references::edges::Extract;
+use cdkd_core::run::planning::expiry::{destroy_of, ending, is_over, unused};
 use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Error, Result};
 use serde_json::json;
 
 use crate::{all_of, each};
 
-/// How long before its end a stack is warned of, and how often a destroy that has failed is tried again, in milliseconds.
-const DAY: i64 = 24 * 60 * 60 * 1000;
-
 pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
-    let (extracts, now) = (View::new(invocation).all_extracts().await?, settings::now());
-    let all = || extracts.iter().flat_map(|region| region.iter());
-    let due = all().filter(|(_, it)| it.is_ok_and(|it| it.expires_at.is_some_and(|end| end - DAY <= now)));
-    let due: Vec<&RecordKey> = due.map(|(key, _)| key).collect();
-    let is_used =
-        |key: &RecordKey| scan::consumers(key, None, all()).map_or(true, |scan| !scan.consumers.is_empty());
-    all_of(each(&due, |key| attend(invocation, key, is_used(key), now)).await)
+    let regions = View::new(invocation).all_extracts().await?;
+    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let now = settings::now();
+    let ending = ending(&records, now);
+    let found = each(&ending, |key| warn(invocation, key, now)).await;
+    let mut ends = BTreeMap::new();
+    let mut results = Vec::new();
+    for (key, end) in ending.into_iter().zip(found) {
+        results.push(end.map(|end| ends.extend(end.map(|end| (key.clone(), end)))));
+    }
+    let groups = Vec::from_iter(unused(&ends.keys().cloned().collect(), &records));
+    results.extend(each(&groups, |group| start_destroy(invocation, group, &ends, now)).await);
+    all_of(results)
 }
 
-async fn attend(invocation: &Invocation, key: &RecordKey, is_used: bool, now: i64) -> Result<()> {
+/// Warns of the end of a stack, unless an earlier pass has done so. In that case, returns the end if the stack may go.
+async fn warn(invocation: &Invocation, key: &RecordKey, now: i64) -> Result<Option<i64>> {
     let (store, installation) = (&invocation.aws.store, &invocation.settings);
     let tree = invocation.state.records().tree(key, &[]).await?;
     let deploy = tree.merged().and_then(|record| record.deploy()).unwrap_or_default();
-    let Some(end) = deploy.expires_at else { return Ok(()) };
+    let Some(end) = deploy.expires_at else { return Ok(None) };
     // A deploy or a destroy of the stack deletes this object.
     let warned = format!("{}expiry-{end}.json", key.templates(&installation.prefix));
-    if !store.is_listed(&installation.state_bucket, &warned).await? {
-        let revisions = invocation.state.revisions(key);
-        let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
-        let topics =
-            revision.into_iter().flat_map(|it| it.notification_arns).chain(installation.notice_topic.clone());
-        let (notice, mut errors) = (Notice::of_expiry(key, &settings::at(end)), Vec::new());
-        let topics = topics.collect::<std::collections::BTreeSet<_>>();
-        for topic in &topics {
-            errors.extend(publish(invocation, topic, &notice).await.err());
-        }
-        // A stack stays if nobody could be warned.
-        if errors.is_empty() || errors.len() < topics.len() {
-            store.put(&installation.state_bucket, &warned, b"{}".to_vec(), Condition::Always).await?;
-        }
-        return Error::first(errors);
+    if store.is_listed(&installation.state_bucket, &warned).await? {
+        return Ok(is_over(&deploy, now).then_some(end));
     }
-    if now < end || is_used || deploy.termination_protection {
-        return Ok(());
+    let revisions = invocation.state.revisions(key);
+    let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
+    let own_topics = revision.into_iter().flat_map(|revision| revision.notification_arns);
+    let topics: BTreeSet<String> = own_topics.chain(installation.notice_topic.clone()).collect();
+    let notice = Notice::of_expiry(key, &settings::at(end));
+    let mut errors = Vec::new();
+    for topic in &topics {
+        errors.extend(publish(invocation, topic, &notice).await.err());
     }
-    let input = StartDestroy {
-        stacks: vec![key.stack.to_string()],
-        region: Some(key.region.to_string()),
-        only_if_expired: true,
-        lock_wait_seconds: 600,
-        started_by: "the schedule".to_owned(),
-        ..StartDestroy::default()
-    };
-    // All passes of a day give the run the same name, and Step Functions starts it only once.
-    let attempt = Digest::of(format!("{key} {end} {}", (now - end) / DAY).as_bytes());
-    let (region, account) = (&installation.region, &installation.account);
-    let name: String = format!("expiry-{attempt}").chars().take(31).collect();
+    // A stack stays if nobody could be warned.
+    if errors.is_empty() || errors.len() < topics.len() {
+        store.put(&installation.state_bucket, &warned, b"{}".to_vec(), Condition::Always).await?;
+    }
+    Error::first(errors).map(|()| None)
+}
+
+async fn start_destroy(
+    invocation: &Invocation,
+    group: &BTreeSet<RecordKey>,
+    ends: &BTreeMap<RecordKey, i64>,
+    now: i64,
+) -> Result<()> {
+    let end = group.iter().filter_map(|key| ends.get(key)).max().copied().unwrap_or(now);
+    let (name, input) = destroy_of(group, end, now);
+    let (region, account) = (&invocation.settings.region, &invocation.settings.account);
     let arn =
         format!("arn:{}:states:{region}:{account}:execution:cdkd-destroy:{name}", region.partition().name);
     invocation.aws.executions.start(region, &arn, &json!(input)).await

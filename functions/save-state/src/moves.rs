@@ -5,7 +5,7 @@ use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::run::planning::moves::{Move, changes};
 use cdkd_core::run::steps::begin::note_first_deploy;
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::{Run, StackRef};
+use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::{Error, Result};
 
 use crate::each;
@@ -34,6 +34,10 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
             let mut records = session.record().await?;
             for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
                 change.apply(&mut records.record);
+            }
+            // A destroy takes resources back to where all that they need is on record, so another one must not send them away again.
+            if run.operation == RunOperation::Destroy {
+                records.record.publish_arrivals();
             }
             save(session, &mut records).await
         })

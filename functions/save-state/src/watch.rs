@@ -30,7 +30,7 @@ pub(crate) async fn watch(Payload { run, until }: Payload, invocation: &Invocati
     let (documents, now) = (invocation.runs.documents(&run), settings::now());
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
-    let triggers = task.review.triggers.clone().unwrap_or_default();
+    let triggers = task.guards.triggers.clone().unwrap_or_default();
     let until = until.unwrap_or(now + i64::from(triggers.monitoring_time_minutes) * 60_000);
     let Some(trouble) = alarms::trouble(invocation, &triggers, prepared.watched_since).await? else {
         return Ok(Watched { until, wait: pause(now, until), error: None });

@@ -11,8 +11,10 @@ use cdkd_aws::references::View;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Retained;
+use cdkd_core::references::edges::Extract;
 use cdkd_core::references::picture::{self, Format};
 use cdkd_core::references::proxy;
+use cdkd_core::references::readers;
 use cdkd_core::references::scan::{Intent, refuse, together};
 use cdkd_core::run::planning::intent::destroy_intent;
 use cdkd_core::state::Record;
@@ -37,7 +39,7 @@ enum Graph {
     Graph,
 }
 
-/// Returns `{consumers: [], warnings}` for `{stack, region, exports?}`, or fails with an error that names the
+/// Returns `{consumers: [], warnings, readers?}` for `{stack, region, exports?}`, or fails with an error that names the
 /// consumers.
 ///
 /// Returns `{stacks, warnings}` for `{"action": "graph", format?}`, or the text as `{format, graph}` for
@@ -82,7 +84,14 @@ async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Inv
     }
     let mut warnings = unknown(producer, exports, &records);
     warnings.extend(found.warning(producer));
-    Ok(json!({ "consumers": [], "warnings": warnings }))
+    let mut response = json!({ "consumers": [], "warnings": warnings });
+    let regions = view.all_extracts().await?;
+    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let readers = readers::of(producer, &records);
+    if exports.is_none() && !readers.is_empty() {
+        response["readers"] = json!(readers);
+    }
+    Ok(response)
 }
 
 /// Returns warnings about names that are not on record, because a misspelt name has no consumers either.
@@ -109,8 +118,12 @@ async fn graph(format: Option<&str>, invocation: &Invocation) -> Result<Value> {
                 .hint(format!("there are {known}"))
         })?,
     };
-    let records = View::new(invocation).all_extracts().await?;
-    let mut picture = picture::of(records.iter().flat_map(|region| region.iter()))?;
+    let view = View::new(invocation);
+    let regions = view.all_extracts().await?;
+    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let mut picture = picture::of(records.iter().copied())?;
+    let sources = readers::all(&records).map(|reader| reader.source).collect();
+    picture.compare_reads(&records, &view.outputs(sources).await?);
     for (key, export, importers) in picture.retired_in_proxies() {
         let found = invocation.cloudformation.importers(&key, vec![export]).await?;
         importers.extend(found.consumers.into_iter().map(|consumer| consumer.key));

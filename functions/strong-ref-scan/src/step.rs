@@ -5,10 +5,15 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::parse_payload;
 use cdkd_aws::references::View;
 use cdkd_core::Result;
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Plan;
+use cdkd_core::references::edges::Extract;
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::readers::{self, Downstream};
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::clean_up::exposed_deletes;
+use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::safeguard::Safeguard;
@@ -34,20 +39,51 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let (documents, key) = (invocation.runs.documents(run), stack.key());
     let plan = documents.read_of::<PlanDocument>(stack).await?.into_plan();
-    if !plan.steps().any(|step| step.is_exposed) || !Safeguard::ScanBeforeCleanUp.is_on() {
+    if !Safeguard::ScanBeforeCleanUp.is_on() {
         return Ok(());
     }
-    let record = invocation.state.records().tree(&key, &[]).await?.merged();
-    let Some(removed) = record.map(|record| exposed_deletes(&plan, &record)).filter(|it| !it.is_empty())
+    check_holders(invocation, run, &plan).await?;
+    if plan.awaits_dependents {
+        check_readers(invocation, run, &key).await?;
+    }
+    Ok(())
+}
+
+/// Refuses the clean-up while a reader has an old value. One outside of the run counts only if nobody attends the run.
+async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<()> {
+    let documents = invocation.runs.documents(run);
+    let (config, prepared) =
+        futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
+    let view = View::new(invocation);
+    let regions = view.all_extracts().await?;
+    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    if config.is_unattended() {
+        readers::check_complete(key, &records)?;
+    }
+    let mut stacks = config.stacks();
+    stacks.retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.of(stack).unchanged));
+    let counts = |reader: &RecordKey| config.is_unattended() || stacks.contains(reader);
+    let downstream = Downstream::new(key, &records, counts);
+    downstream.check(&view.outputs(downstream.sources()).await?)
+}
+
+/// Refuses the clean-up while a stack holds a resource through an import.
+async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
+    let (documents, key) = (invocation.runs.documents(run), &plan.key);
+    if !plan.steps().any(|step| step.is_exposed) {
+        return Ok(());
+    }
+    let record = invocation.state.records().tree(key, &[]).await?.merged();
+    let Some(removed) = record.map(|record| exposed_deletes(plan, &record)).filter(|it| !it.is_empty())
     else {
         return Ok(());
     };
     documents.recall_locks().await;
-    let mut found = View::new(invocation).dependents(&key, &removed).await?;
+    let mut found = View::new(invocation).dependents(key, &removed).await?;
     if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
         // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a circle.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
     }
-    found.refuse(&key)
+    found.refuse(key)
 }

@@ -319,6 +319,11 @@ pub struct Cause {
 pub const DIAGNOSIS: &str = "diagnosis";
 
 impl Cause {
+    /// Returns the error that this is the cause of.
+    pub fn to_error(&self) -> Error {
+        Error::from_cause(&serde_json::json!(self))
+    }
+
     /// Leaves out the details, which may be too long for a response (rule F8).
     #[must_use]
     pub fn abridged(self) -> Self {

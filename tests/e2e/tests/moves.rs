@@ -15,7 +15,7 @@ fn with_queue(stack: &str, id: &str, export: &str) -> Stack {
 }
 
 /// Puts a message into a queue, and returns a check that it is still there.
-fn fill<'w>(world: &'w World, url: &'w str) -> impl Fn() + 'w {
+pub(crate) fn fill<'w>(world: &'w World, url: &'w str) -> impl Fn() + 'w {
     world
         .aws
         .api()
@@ -24,7 +24,7 @@ fn fill<'w>(world: &'w World, url: &'w str) -> impl Fn() + 'w {
     move || assert_eq!(world.aws.api().queue(url).unwrap().unwrap()["ApproximateNumberOfMessages"], "1")
 }
 
-fn auto() -> Value {
+pub(crate) fn auto() -> Value {
     json!({ "moveResources": "auto" })
 }
 

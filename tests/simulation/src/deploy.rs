@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
-use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::input::options::Wait;
 use cdkd_core::lifecycle::{DeployOptions, Engine, Settings, Worked, needs_recovery};
 use cdkd_core::name::{Account, RecordKey, Region};
@@ -13,14 +12,13 @@ use cdkd_core::protocol::journal::{self, Journal};
 use cdkd_core::provider::{Progress, Routing};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::{export_state, exports};
-use cdkd_core::run::documents::config::{GivenParameters, StackConfig, Templates};
+use cdkd_core::run::documents::config::StackConfig;
 use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
 use cdkd_core::run::steps::apply::DoneStep;
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
 use cdkd_core::state::{ProvisionedBy, Record, ResourceState};
 use cdkd_core::template::{BoundParameters, Lookups, ValueSources};
 use cdkd_core::{Code, Error, Result};
-use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use crate::app::App;
@@ -264,28 +262,7 @@ impl World {
 
     pub fn unplanned(&self, played: &Played<'_>) -> Result<UnplannedStack> {
         let Stack { key, record, .. } = &self.stacks[played.run.stack];
-        let config = StackConfig {
-            role: None,
-            stack: key.stack.clone(),
-            region: key.region.clone(),
-            parameters: GivenParameters::default(),
-            tags: Map::new(),
-            termination_protection: false,
-            notification_arns: Vec::new(),
-            templates: Templates {
-                digests: IndexMap::new(),
-                assets: AssetRedirections::default(),
-                asset_count: 0,
-            },
-            adopted: None,
-            repeated_revision: None,
-            follows: false,
-            is_former: false,
-            stage: String::new(),
-            tenure: cdkd_core::run::documents::config::Tenure::default(),
-            do_not_refactor: Vec::new(),
-            existing: IndexMap::new(),
-        };
+        let config = StackConfig::new(key);
         let inputs =
             StackInputs::new(config, [(String::new(), played.template.to_string().into_bytes())].into())?;
         let bound = BoundStack::new(

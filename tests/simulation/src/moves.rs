@@ -4,12 +4,11 @@
 use std::ops::Range;
 
 use cdkd_core::Result;
-use cdkd_core::plan::losses::loses_data;
+use cdkd_core::plan::losses::{loses_data, undoes_move};
 use cdkd_core::plan::{Operation, Step};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::planning::moves::{Move, Mover, changes};
 use cdkd_core::run::steps::resolve::UnplannedStack;
-use cdkd_core::run::steps::review::{Names, Review};
 use cdkd_core::state::ResourceState;
 use proptest::bool::weighted;
 use proptest::collection::vec;
@@ -238,8 +237,9 @@ fn review(world: &World, played: &mut [Played<'_>]) -> Result<Option<Vec<Move>>>
     for (stack, record) in stacks.iter_mut().zip(mover.records()) {
         stack.record = record.clone();
         let plan = stack.plan(&imports)?.plan;
-        let names = Names { key: stack.key(), paths: &std::collections::BTreeMap::new() };
-        cdkd_core::Error::all(Review::default().refused_losses(&[(names, &plan, record)], &[]))?;
+        if plan.steps().any(|step| undoes_move(step, record)) {
+            return Err(cdkd_core::Error::new(cdkd_core::Code::DataLossRefused, "a step undoes a move"));
+        }
         if is_alone
             && plan.steps().any(|step: &Step| {
                 loses_data(step) || step.type_name == TABLE && step.operation == Operation::Create

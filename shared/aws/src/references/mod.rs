@@ -22,12 +22,14 @@ use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{Index, IndexEntry};
 use cdkd_core::references::planned_stacks::{Ahead, PlannedStacks};
+use cdkd_core::references::readers::Outputs;
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::{self, Resolver};
 use cdkd_core::references::scan::{self, Scan};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::DeployTask;
 use cdkd_core::run::steps::prepare::ForeignExports;
+use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::template::{self, OutputRead};
 use cdkd_core::{Code, Error, Result};
@@ -232,6 +234,9 @@ impl<'a> View<'a> {
             let record = record.as_ref().map(|loaded| &loaded.record);
             if let Some(found) = resolve::output(own, &read.source, &read.output, record)? {
                 imported.outputs.insert(read.clone(), found);
+                if record.and_then(Record::deploy).is_some_and(|deploy| deploy.expires_at.is_some()) {
+                    imported.expiring.insert(read.source.clone());
+                }
             } else {
                 let value = self.foreign_output(read).await?;
                 imported.foreign_outputs.insert(read.clone(), value);
@@ -519,11 +524,23 @@ impl<'a> View<'a> {
         dependents::find(producer, removed, records.iter().flat_map(|region| region.iter()))
     }
 
-    /// Returns what all records say, unless another tool may be about to change one.
-    async fn scanned(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
+    /// Returns the outputs that these records have now.
+    pub async fn outputs(&self, keys: BTreeSet<RecordKey>) -> Result<Outputs> {
+        self.load(keys.iter().cloned().collect()).await;
+        let mut outputs = Outputs::new();
+        for key in keys {
+            let read = self.record(&key).await;
+            if let Some(loaded) = read.as_ref().as_ref().map_err(Clone::clone)? {
+                outputs.insert(key, loaded.record.outputs());
+            }
+        }
+        Ok(outputs)
+    }
+
+    /// Returns the locks that other tools may hold. They have to be read before the records: if such a tool has released its lock by
+    /// then, its record is already written.
+    pub async fn locks(&self) -> Result<Vec<(&RecordKey, Result<&Lock, &Error>)>> {
         let estate = self.estate().await?;
-        // Locks are read before records. If another tool has released its lock by then, its record is already
-        // written.
         let locks = self
             .locks
             .get_or_init(|| async {
@@ -544,7 +561,12 @@ impl<'a> View<'a> {
         let held = locks
             .iter()
             .filter_map(|(key, lock)| Some((key, lock.as_ref().map(Option::as_ref).transpose()?)));
-        scan::check_locks(producer, held, settings::now())?;
+        Ok(held.collect())
+    }
+
+    /// Returns what all records say, unless another tool may be about to change one.
+    async fn scanned(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
+        scan::check_locks(producer, self.locks().await?, settings::now())?;
         self.all_extracts().await
     }
 

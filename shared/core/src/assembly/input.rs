@@ -3,7 +3,6 @@
 //! A value of the wrong form is refused with `InvalidInput`. The error names the field and the form that it should have, but
 //! never the value.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use indexmap::IndexMap;
@@ -16,15 +15,17 @@ use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, S
 use crate::input::expiry::Expiry;
 use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
-use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::input::{Form, forms, selection};
 use crate::json::scalar;
 use crate::name::{LogicalId, Region, StackName};
 
-/// The input of `cdkd-deploy`.
-#[derive(Clone, Debug, PartialEq)]
+/// The input of `cdkd-deploy`, once it is checked. A field that needs no parsing is declared only in [`StartDeploy`], and is read through
+/// this type.
+#[derive(Clone, derive_more::Deref)]
 pub struct DeployInput {
+    #[deref]
+    given: StartDeploy,
     pub source: AssemblySource,
     /// The stacks to deploy: names, display names, artifact ids or globs. An empty list means every stack of
     /// the account.
@@ -37,17 +38,6 @@ pub struct DeployInput {
     /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
     pub forget: Vec<LogicalId>,
     pub moves: MoveResources,
-    pub recreate: Vec<String>,
-    pub allow_data_loss: Vec<String>,
-    pub tags: BTreeMap<String, String>,
-    pub notification_arns: Vec<String>,
-    pub pending_outputs: PendingOutputs,
-    pub app_name: Option<String>,
-    pub prune: bool,
-    pub expiry: Option<Expiry>,
-    pub rollback_triggers: Option<RollbackTriggers>,
-    pub claims: Claims,
-    pub options: Options,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
 }
@@ -65,10 +55,9 @@ impl Claims {
     /// How many characters of each are kept.
     const LONGEST: usize = 200;
 
-    fn of(input: &Value) -> Self {
-        let text =
-            |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
-        Self { started_by: text("startedBy"), commit: text("commit") }
+    fn new(started_by: &str, commit: Option<&str>) -> Self {
+        let shortened = |text: &str| text.chars().take(Self::LONGEST).collect();
+        Self { started_by: shortened(started_by), commit: shortened(commit.unwrap_or_default()) }
     }
 }
 
@@ -162,7 +151,27 @@ pub const ALL_STACKS: &str = "*";
 /// How messages call the input of a deploy.
 const DEPLOY: &str = forms::DEPLOY.name;
 
+/// Leaves out the fields that may have secrets.
+impl fmt::Debug for DeployInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DeployInput")
+            .field("source", &self.source)
+            .field("stacks", &self.stacks)
+            .field("parameters", &self.parameters)
+            .finish_non_exhaustive()
+    }
+}
+
 impl DeployInput {
+    /// Returns when new stacks are to expire.
+    pub fn expiry(&self) -> Option<Expiry> {
+        Expiry::parse(self.expire_in.as_deref()?).ok()
+    }
+
+    pub fn claims(&self) -> Claims {
+        Claims::new(&self.started_by, self.commit.as_deref())
+    }
+
     /// Leaves out the stacks that are not wanted, with their parameters.
     pub fn retain_stacks(&mut self, is_wanted: impl Fn(&str) -> bool) {
         let left_out: Vec<String> = self.stacks.extract_if(.., |name| !is_wanted(name)).collect();
@@ -176,7 +185,8 @@ impl DeployInput {
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;
-        let source = match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to) {
+        let source = match (given.assembly.as_deref(), is_adoption, given.redeploy, given.rollback_to.clone())
+        {
             (None, true, false, None) => AssemblySource::CloudFormation,
             (None, false, true, None) => AssemblySource::Records,
             (None, false, false, Some(release)) => AssemblySource::History(release),
@@ -195,7 +205,7 @@ impl DeployInput {
         };
         let input = Self {
             source,
-            stacks: patterns(form, given.stacks)?,
+            stacks: patterns(form, given.stacks.clone())?,
             region: region(form, given.region.as_deref())?,
             parameters: StackValues::read("parameters", &given.parameters)?,
             existing: match &given.adopt {
@@ -203,18 +213,8 @@ impl DeployInput {
                 _ => StackValues::default(),
             },
             forget: logical_ids(form, "forget", &given.forget)?,
-            moves: given.move_resources.unwrap_or_default(),
-            recreate: given.recreate,
-            allow_data_loss: given.allow_data_loss,
-            tags: given.stack_tags,
-            notification_arns: given.notification_arns,
-            pending_outputs: given.pending_outputs,
-            app_name: given.app_name,
-            prune: given.prune,
-            expiry: given.expire_in.as_deref().map(Expiry::parse).transpose()?,
-            rollback_triggers: given.rollback_triggers,
-            claims: Claims::of(input),
-            options: given.options,
+            moves: given.move_resources.clone().unwrap_or_default(),
+            given,
             warnings,
         };
         if !input.forget.is_empty() && input.source != AssemblySource::Records {
@@ -249,6 +249,7 @@ fn check_app(given: &StartDeploy) -> Result<()> {
         return Err(Error::new(Code::InvalidInput, "only the deploy of an app with a name can prune stacks")
             .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`; cdkd never guesses to which app a stack belongs"));
     }
+    given.expire_in.as_deref().map(Expiry::parse).transpose()?;
     given.rollback_triggers.as_ref().map_or(Ok(()), RollbackTriggers::check)
 }
 
@@ -383,7 +384,7 @@ impl DestroyInput {
                 allow_data_loss: given.allow_data_loss,
                 only_if_expired: given.only_if_expired,
             },
-            claims: Claims::of(input),
+            claims: Claims::new(input["startedBy"].as_str().unwrap_or_default(), input["commit"].as_str()),
             lock_wait_seconds: given.lock_wait_seconds,
             dry_run: given.dry_run,
             warnings,
@@ -494,14 +495,14 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(input.warnings, [""; 0]);
-        let AssemblySource::Upload(assembly) = input.source else { panic!("an upload") };
+        let AssemblySource::Upload(assembly) = &input.source else { panic!("an upload") };
         assert_eq!(assembly.to_string(), "s3://bucket/apps/web/");
         assert_eq!(assembly.key_of("manifest.json"), "apps/web/manifest.json");
-        assert_eq!(input.region.unwrap().as_str(), "eu-west-1");
+        assert_eq!(input.region.as_ref().unwrap().as_str(), "eu-west-1");
         let web = &input.parameters.0["Web"];
         assert_eq!((web["Size"].as_str(), web["On"].as_str(), web["Name"].as_str()), ("2", "true", "n"));
         assert_eq!(input.parameters.0["Api"]["P"], "v");
-        let options = input.options;
+        let options = &input.options;
         assert!(options.dry_run && !options.publish_only && !options.rollback && !options.cfn_fallback);
         assert_eq!(options.use_cdk_bootstrap_assets, Some(true));
         assert!(options.exclusively && options.lock_timeout.supersede && !options.service_calls);

@@ -478,6 +478,7 @@ impl AssemblyReader {
             execution_role: artifact.execution_role,
             template_url: artifact.template_url,
             dependencies: to_deploy.dependencies,
+            depends_on: to_deploy.depends_on,
             abroad: to_deploy.abroad,
             exports: to_deploy.exports,
             asset_manifests,

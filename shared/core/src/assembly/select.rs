@@ -40,6 +40,8 @@ pub struct StackToDeploy {
     /// The stacks of the run that have to be deployed before this one, without those that follow from the
     /// dependencies of others.
     pub dependencies: Vec<RecordKey>,
+    /// The stacks of the account that its manifest names as dependencies.
+    pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub abroad: Vec<usize>,
     pub exports: BTreeSet<String>,
@@ -202,6 +204,8 @@ impl StackSelector {
                 key,
                 included_as_dependency,
                 dependencies,
+                depends_on:
+                    stack.dependencies.iter().filter_map(|other| self.key_in_own_account(*other)).collect(),
                 abroad: self.abroad(*index, stack),
                 exports: self.links.get(index).map(|links| links.exports.clone()).unwrap_or_default(),
             }))

@@ -63,6 +63,8 @@ pub struct SelectedStack {
     /// The stacks of this selection that have to be deployed before this one, without those that follow from
     /// the dependencies of others.
     pub dependencies: Vec<RecordKey>,
+    /// The stacks of the account on which the app makes this one depend, whether or not they are selected.
+    pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends, as indices in the assembly.
     pub abroad: Vec<usize>,
     /// The names that the stack and its nested stacks export, as far as the templates tell.
@@ -212,8 +214,8 @@ impl SelectedStack {
     /// Takes the tags and the topics that an input gives to all stacks. As in the CDK command line tool, its tags replace those
     /// of the assembly, and its topics are added.
     pub fn take_settings(&mut self, input: &DeployInput) {
-        if !input.tags.is_empty() {
-            self.tags = input.tags.clone().into_iter().collect();
+        if !input.stack_tags.is_empty() {
+            self.tags = input.stack_tags.clone().into_iter().collect();
         }
         let topics: indexmap::IndexSet<&String> =
             input.notification_arns.iter().chain(&self.notification_arns).collect();

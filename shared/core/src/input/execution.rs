@@ -189,7 +189,7 @@ mod tests {
             let written =
                 StartDeploy { assembly: Some("s3://bucket/a.zip".into()), options, ..StartDeploy::default() };
             let read = DeployInput::parse(&json!(written)).unwrap();
-            assert_eq!((read.options, read.warnings), (written.options, vec![]));
+            assert_eq!((&read.options, read.warnings.len()), (&written.options, 0));
         }
     }
 

@@ -5,52 +5,19 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::name::{Account, RecordKey};
-use crate::plan::show::StackView;
 
 /// The outputs as `ACCOUNT/STACK/REGION/OUTPUT`. `*` stands for all outputs of a stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingOutputs(BTreeSet<String>);
 
 impl PendingOutputs {
-    /// Adds the outputs that the plans of an account create or change.
-    pub fn add(&mut self, account: &str, plans: &[StackView]) {
-        for plan in plans {
-            let changed = plan.published().filter(|output| output.after.is_some());
-            // Nothing can be read with a role that CDK has yet to create for the reader.
-            let admits_reader = plan.resources.iter().any(|resource| resource.id.contains("GetStackOutput"));
-            let names = changed.map(|output| output.name.as_str()).chain(admits_reader.then_some("*"));
-            self.0.extend(names.map(|name| format!("{account}/{}/{}/{name}", plan.stack, plan.region)));
-        }
+    pub(crate) fn insert(&mut self, account: &str, stack: &str, region: &str, output: &str) {
+        self.0.insert(format!("{account}/{stack}/{region}/{output}"));
     }
 
     pub fn has(&self, account: &Account, stack: &RecordKey, output: &str) -> bool {
         [output, "*"]
             .iter()
             .any(|name| self.0.contains(&format!("{account}/{}/{}/{name}", stack.stack, stack.region)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::references::testing::key;
-
-    #[test]
-    fn g12_only_what_changes_in_another_account_is_pending() {
-        let mut pending = PendingOutputs::default();
-        let outputs = json!([{"name": "New", "after": "1"}, {"name": "Gone", "before": "1"}]);
-        let plans = [
-            json!({"stack": "Net", "region": "us-east-1", "outputs": outputs}),
-            json!({"stack": "Data", "region": "us-east-1", "resources": [{"id": "GetStackOutputRole1A"}]}),
-        ];
-        pending.add("111111111111", &plans.map(|plan| serde_json::from_value(plan).unwrap()));
-        let has = |account: &str, stack: &str, output: &str| {
-            pending.has(&account.parse().unwrap(), &key(stack), output)
-        };
-        assert!(has("111111111111", "Net", "New") && has("111111111111", "Data", "Any"));
-        assert!(!has("111111111111", "Net", "Gone") && !has("111111111111", "Net", "Same"));
-        assert!(!has("222222222222", "Net", "New"));
     }
 }

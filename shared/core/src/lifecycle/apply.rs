@@ -182,6 +182,16 @@ impl Deploy<'_> {
                 .hint(hint)
                 .detail("logicalId", step.logical_id.as_str()));
         }
+        if step.refuses_replacement {
+            let name = format!("{}.{}", self.engine.key().stack, step.logical_id);
+            let message = format!(
+                "AWS can make this change of `{name}` ({}) only with a new resource, which would lose its data",
+                step.type_name
+            );
+            return Err(Error::new(Code::DataLossRefused, message)
+                .hint(format!("take the change back, or allow the loss with `--allow-data-loss {name}`"))
+                .detail("logicalId", step.logical_id.as_str()));
+        }
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
@@ -300,7 +310,7 @@ impl Deploy<'_> {
             has_new_permissions: self.new_permissions.contains(logical_id),
             has_new_dependencies: self.new_dependencies.contains(logical_id),
             wait: if self.stabilize_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
-            may_be_imported: step.may_be_held(),
+            may_be_imported: step.may_be_held() || step.refuses_replacement,
             restores: None,
         }))
     }

@@ -25,6 +25,22 @@ pub fn loses_data(step: &Step) -> bool {
     has_data && step.removes() && !step.retains()
 }
 
+/// Whether a step is an update of which only AWS can tell whether it needs a new resource.
+pub fn is_left_to_aws(step: &Step) -> bool {
+    let Some(before) =
+        step.before.as_ref().filter(|_| step.operation == Operation::Update && step.may_replace)
+    else {
+        return false;
+    };
+    // A handler has done its work by the time that it tells.
+    if schema::is_custom(&step.type_name) {
+        return false;
+    }
+    step.provisioner.is_opaque()
+        || schema::lookup(&step.type_name)
+            .is_some_and(|it| it.may_replace(before.properties(), &step.desired))
+}
+
 /// Whether a resource is a custom resource whose delete may empty another one.
 pub fn deletes_data(state: &ResourceState) -> bool {
     companion(state.resource_type()).is_some() && on_delete(state) != OnDelete::KeepsData

@@ -237,6 +237,8 @@ pub struct Plan {
     pub retired: RetiredExports,
     /// Whether a stack before this one may just have changed permissions (rule P25).
     pub follows_permissions: bool,
+    /// Whether the deletes wait for the stacks that read from this one or depend on it (rule G13).
+    pub awaits_dependents: bool,
     pub warnings: Vec<String>,
 }
 
@@ -263,6 +265,7 @@ impl Plan {
             proxy: None,
             retired: RetiredExports::new(),
             follows_permissions: false,
+            awaits_dependents: false,
             warnings: Vec::new(),
         }
     }

@@ -13,6 +13,7 @@ use crate::references::export_state::{
 };
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::imported::ImportSource;
+use crate::references::readers::{check_source_lock, recheck_source};
 use crate::references::removed::RemovedResources;
 use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 
@@ -27,6 +28,13 @@ pub struct StackIntent {
     pub takes: ExportLoss,
     /// The resources that go, and that other stacks may hold.
     pub removed: RemovedResources,
+}
+
+impl StackIntent {
+    /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (rule E38).
+    pub fn takes_from_others(&self) -> bool {
+        self.takes == ExportLoss::All || !self.removed.is_empty()
+    }
 }
 
 /// What a stack takes away from its consumers.
@@ -153,7 +161,11 @@ impl Handshake {
             let Reply::Lock(found) = reply else { return Err(out_of_step()) };
             let lock = found.map(|found| found.lock).transpose()?;
             let names: Vec<&str> = source.exports.iter().map(|(name, _)| name.as_str()).collect();
-            check_producer_lock(&source.key, &names, lock.as_ref())?;
+            if names.is_empty() {
+                check_source_lock(&source.key, lock.as_ref())?;
+            } else {
+                check_producer_lock(&source.key, &names, lock.as_ref())?;
+            }
         }
         Ok(())
     }
@@ -175,6 +187,9 @@ impl Handshake {
                 Seen::Now(record) => Producer::Now(record),
                 Seen::Gone => Producer::Gone,
             };
+            if source.exports.is_empty() {
+                recheck_source(&source.key, producer)?;
+            }
             for (name, value) in &source.exports {
                 recheck_export(&source.key, name, value, producer)?;
             }

@@ -6,19 +6,20 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::export_state::lock_of;
 use super::extract::digest;
 use super::imports::Reads;
 use super::resolve::FoundValue;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
-use crate::state::{CfnImport, Import, Provenance, Record};
+use crate::state::{CfnImport, Dependency, Import, Provenance, Record};
 use crate::template::{self, Doubt, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
 ///
 /// The serialized form is for carrying out the deploy. All values are known by then, so it lacks
-/// `later_exports`, `later_outputs`, `may_change` and `retired`.
+/// `later_exports`, `later_outputs`, `may_change`, `retired` and `expiring`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Document", into = "Document")]
 pub struct Imported {
@@ -36,6 +37,8 @@ pub struct Imported {
     pub may_change: BTreeMap<(RecordKey, String), Doubt>,
     /// Those of the exports that only stacks may import which do so already.
     pub retired: BTreeSet<String>,
+    /// The stacks whose outputs were read, and that expire.
+    pub expiring: BTreeSet<RecordKey>,
 }
 
 /// An export of a stack that CloudFormation manages.
@@ -116,6 +119,14 @@ impl Imported {
             });
             source.exports.push((name.clone(), found.value.clone()));
         }
+        // The schedule destroys no stack that has a reader, so it has to see this one or be seen by it (rule G14).
+        for key in &self.expiring {
+            sources.entry(key).or_insert_with(|| ImportSource {
+                key: key.clone(),
+                etag: None,
+                exports: Vec::new(),
+            });
+        }
         sources.into_values().collect()
     }
 
@@ -127,19 +138,23 @@ impl Imported {
         let held = |(name, places): (&String, &Vec<TemplateLocation>)| {
             Some((name.clone(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
         };
+        let mut outputs = BTreeMap::new();
+        for (output, found) in &self.outputs {
+            if read.outputs.contains_key(output) && output.abroad(account).is_none() {
+                let entry = crate::state::OutputRead {
+                    source_stack: output.source.stack.to_string(),
+                    source_region: output.source.region.to_string(),
+                    output_name: output.output.clone(),
+                };
+                outputs.insert(entry, digest(&found.value));
+            }
+        }
         Reads {
             holds: read.exports.iter().filter_map(held).collect(),
             imports: exports.map(|(name, found)| found.import(name)).collect(),
-            output_reads: self
-                .outputs
-                .keys()
-                .filter(|output| read.outputs.contains_key(*output) && output.abroad(account).is_none())
-                .map(|read| crate::state::OutputRead {
-                    source_stack: read.source.stack.to_string(),
-                    source_region: read.source.region.to_string(),
-                    output_name: read.output.clone(),
-                })
-                .collect(),
+            read_values: outputs.iter().map(|(read, value)| (read.id(), [value.clone()].into())).collect(),
+            output_reads: outputs.into_keys().collect(),
+            depends_on: BTreeSet::new(),
             cfn_imports: foreign
                 .map(|(name, one)| CfnImport {
                     export_name: name.clone(),
@@ -147,6 +162,19 @@ impl Imported {
                 })
                 .collect(),
         }
+    }
+
+    /// Returns those of the stacks from which nothing was read. The record of the root lists them, because nothing else says that
+    /// it depends on them.
+    pub fn unread(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
+        let found = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
+        let later = self.later_exports.values().chain(self.later_outputs.values());
+        let producers: BTreeSet<RecordKey> = found.chain(later).map(lock_of).collect();
+        let entry = |key: &RecordKey| Dependency {
+            source_stack: key.stack.to_string(),
+            source_region: key.region.to_string(),
+        };
+        dependencies.difference(&producers).map(entry).collect()
     }
 
     /// Returns where the value of an import comes from.
@@ -295,7 +323,7 @@ pub struct ImportSource {
     /// The `ETag` of the record that the values came from. If it is `None`, the record is read again in any
     /// case.
     pub etag: Option<String>,
-    /// The names of the exports, with the values that were read.
+    /// The names of the exports, with the values that were read. There are none if only outputs of a stack that expires were read.
     pub exports: Vec<(String, Value)>,
 }
 

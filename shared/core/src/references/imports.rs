@@ -1,4 +1,4 @@
-//! Decides what a record lists under `imports`, `outputReads` and `cfnImports`. No other code does.
+//! Decides what a record lists under `imports`, `outputReads`, `cfnImports` and `dependsOn`. No other code does.
 //!
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (rule E5).
@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::holds;
+use super::{holds, read_values};
 use crate::error::Result;
-use crate::state::{CfnImport, Entry, Import, OutputRead, Provenances, Record};
+use crate::state::{CfnImport, Dependency, Entry, Import, OutputRead, Provenances, ReadValues, Record};
 
 /// What a stack reads from other stacks.
 #[serde_with::apply(BTreeSet => #[serde(skip_serializing_if = "BTreeSet::is_empty")])]
@@ -23,6 +23,10 @@ pub struct Reads {
     /// The imported values, as far as they are known.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub holds: Provenances,
+    /// The values of the outputs that it has read, as far as they are known.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub read_values: ReadValues,
+    pub depends_on: BTreeSet<Dependency>,
 }
 
 impl Reads {
@@ -36,6 +40,9 @@ impl Reads {
             output_reads: record.reads()?.into_iter().collect(),
             cfn_imports: record.reads()?.into_iter().collect(),
             holds: holds::of(record),
+            read_values: read_values::of(record),
+            // This list protects nothing, so an entry that cannot be read makes no scan fail.
+            depends_on: record.reads().unwrap_or_default().into_iter().collect(),
         })
     }
 }
@@ -79,7 +86,9 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             restore::<Import>(record, found);
             restore::<OutputRead>(record, found);
             restore::<CfnImport>(record, found);
+            restore::<Dependency>(record, found);
             record.set_holds(found.holds());
+            read_values::set(record, found.read_values());
         }
         Save::Undone { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
@@ -89,7 +98,9 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
             merge(record, &now.imports, true);
             merge(record, &now.output_reads, true);
             merge(record, &now.cfn_imports, true);
+            merge(record, &now.depends_on, true);
             holds::set(record, now.holds.clone());
+            read_values::set(record, now.read_values.clone());
         }
         Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
@@ -104,10 +115,13 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
 
 fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
     let held = holds::with(record, now, leftovers);
+    let values = read_values::with(record, now, leftovers.is_some());
     merge(record, &now.imports, replace);
     merge(record, &now.output_reads, replace);
     merge(record, &now.cfn_imports, replace);
+    merge(record, &now.depends_on, replace);
     holds::set(record, held);
+    read_values::set(record, values);
 }
 
 /// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given.

@@ -17,6 +17,7 @@
 //! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
 
 pub mod dependents;
+pub mod edges;
 pub mod export_state;
 pub mod exports;
 pub mod extract;
@@ -30,6 +31,8 @@ pub mod origins;
 pub mod picture;
 pub mod planned_stacks;
 pub mod proxy;
+pub mod read_values;
+pub mod readers;
 pub mod removed;
 pub mod resolve;
 pub mod scan;

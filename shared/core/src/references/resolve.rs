@@ -339,6 +339,10 @@ pub fn output(
 /// # Errors
 /// Returns [`Code::OutputNotFound`] if the record has no such output, or if a run is taking it away.
 pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<FoundValue> {
+    if record.is_being_destroyed() {
+        let why = "it is being destroyed, or its destroy has failed half way";
+        return Err(output_not_found(source, name, format!("{source} has no output `{name}`: {why}")));
+    }
     let mut outputs = record.outputs();
     let withdrawing = record.withdrawing();
     outputs.retain(|name, _| !withdrawing.contains_key(name));

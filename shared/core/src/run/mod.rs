@@ -11,8 +11,7 @@
 //! | `read-assembly` | `assembly.json` | |
 //! | [`steps::rewrite`] | `run.json`, `assets.json` | where assets go, and the references to them |
 //! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
-//! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | which exports stay until the clean-up, and which stacks skip their steps |
-//! | [`steps::review`] | `prepared.json` | whether the plan is approved |
+//! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
 //! | [`steps::resolve`] | `plan.json` | the plan of a stack, with the help of [`planning`] |
 //! | [`steps::apply`] | `done/` | what happens after a resource has failed |
 //! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
@@ -23,6 +22,7 @@
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
 pub mod documents;
+pub mod plan;
 pub mod planning;
 pub mod queue;
 pub mod reports;

@@ -26,7 +26,9 @@ pub use moves::{Arrival, ResourceLocation};
 pub use policy::DeletionPolicy;
 pub use provenance::{Provenance, Provenances};
 pub use record::{AppMembership, Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
-pub use references::{CfnImport, Entry, Import, OutputRead, ProxySettings, RetiredExports};
+pub use references::{
+    CfnImport, Dependency, Entry, Import, OutputRead, ProxySettings, ReadValues, RetiredExports,
+};
 pub use resource_state::{ProvisionedBy, ResourceState, is_same};
 
 /// The client library returns records, so the names of earlier releases stay.

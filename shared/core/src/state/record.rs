@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::field::{Field, List, Object, Verbatim, convert, or_default};
 use super::provenance::Provenances;
 use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExports};
+use super::references::{Dependency, ReadValues};
 use super::resource_state::ResourceState;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
@@ -73,6 +74,10 @@ pub struct Record {
     pub(super) exposed: List<String>,
     /// By export, where the imported values come from that the resources may have.
     pub(super) holds: Field<Verbatim<Provenances>>,
+    /// For each of `outputReads`, by `Stack/region/Output`, the digests of the values that resources of the stack may have.
+    pub(super) read_values: Field<Verbatim<ReadValues>>,
+    /// The stacks on which the app makes this one depend, and from which it reads nothing. Only the record of a root has them.
+    pub(super) depends_on: List<Verbatim<Dependency>>,
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     /// In a root, the outputs that the proxy stack has beside its exports, because stacks of CloudFormation may read them.
     pub(super) proxy_outputs: List<String>,
@@ -212,6 +217,8 @@ impl Record {
             origins: Field::Absent,
             exposed: Field::Absent,
             holds: Field::Absent,
+            read_values: Field::Absent,
+            depends_on: Field::Absent,
             proxy_stack: Field::Absent,
             proxy_outputs: Field::Absent,
             pending_deletes: Field::Absent,

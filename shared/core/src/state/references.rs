@@ -52,13 +52,32 @@ pub struct Import {
     pub source_region: String,
 }
 
-/// An output that the stack was built on with `Fn::GetStackOutput`. The reference is weak: it only informs.
+/// An output that the stack was built on with `Fn::GetStackOutput`. The reference is weak: it refuses no run
+/// that somebody has asked for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OutputRead {
     pub source_stack: String,
     pub source_region: String,
     pub output_name: String,
+}
+
+impl OutputRead {
+    /// Returns the key under which [`ReadValues`] has the values of this read.
+    pub fn id(&self) -> String {
+        format!("{}/{}/{}", self.source_stack, self.source_region, self.output_name)
+    }
+}
+
+/// The digests of the values that a stack may have got from outputs, by the [ids](OutputRead::id) of its reads.
+pub type ReadValues = BTreeMap<String, BTreeSet<String>>;
+
+/// A stack on which this one depends without reading from it, as after `addDependency`. It decides only the order of deletes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Dependency {
+    pub source_stack: String,
+    pub source_region: String,
 }
 
 /// An export of a stack that CloudFormation manages. The reference is weak until a record of that region
@@ -133,6 +152,18 @@ impl Entry for OutputRead {
     }
 }
 
+impl Entry for Dependency {
+    const FIELD: &'static str = "dependsOn";
+
+    fn list(record: &Record) -> &List<Verbatim<Self>> {
+        &record.depends_on
+    }
+
+    fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>> {
+        &mut record.depends_on
+    }
+}
+
 impl Entry for CfnImport {
     const FIELD: &'static str = "cfnImports";
 
@@ -169,6 +200,16 @@ impl Record {
     pub(crate) fn set_raw_reads<E: Entry>(&mut self, list: Vec<Value>) {
         let entry = |raw: Value| convert(&raw).map_or_else(|| Field::Other(Box::new(raw)), Field::Known);
         E::list_mut(self).set((!list.is_empty()).then(|| list.into_iter().map(entry).collect()));
+    }
+
+    /// Returns the values that the stack has read from outputs, as they are stored.
+    pub(crate) fn read_values(&self) -> ReadValues {
+        self.read_values.cloned().unwrap_or_default()
+    }
+
+    /// Only [`crate::references::read_values`] may call this.
+    pub(crate) fn set_read_values(&mut self, values: ReadValues) {
+        self.read_values.set((!values.is_empty()).then(|| values.into()));
     }
 
     /// Whether the record can say what its stack imports. Records below version 4 cannot (rule E35).

@@ -71,6 +71,8 @@ impl StackRecords {
             record.origins.set(None);
             record.exposed.set(None);
             record.holds.set(None);
+            record.read_values.set(None);
+            record.depends_on.set(None);
             if let Some(deploy) = record.deploy() {
                 record.set_deploy(&Deploy {
                     revision: None,

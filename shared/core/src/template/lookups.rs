@@ -67,6 +67,12 @@ impl Lookups {
         known
     }
 
+    /// Whether a lookup has a result, or is known to have none.
+    pub fn has(&self, lookup: &Lookup) -> bool {
+        self.known.borrow().contains_key(lookup)
+            || self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(lookup))
+    }
+
     /// Notes that an SSM parameter does not exist. Returns false if it has to.
     pub fn note_missing(&self, lookup: &Lookup) -> bool {
         let Some(missing) = &self.missing else { return false };

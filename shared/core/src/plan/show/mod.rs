@@ -10,6 +10,7 @@ mod markdown;
 mod names;
 mod outsiders;
 mod page;
+mod pending;
 mod right;
 mod secrets;
 mod stack_view;

@@ -12,8 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::edges::Extract;
 use super::export_state::lock_of;
 use super::extract::{RecordReferences, digest};
+use super::read_values::Match;
+use super::readers::{self, Outputs};
 use super::scan::cannot_say;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
@@ -102,7 +105,7 @@ struct Read {
     /// The name of the export or output.
     name: String,
     source: VertexId,
-    /// Whether the stack was deployed with an earlier value of the export.
+    /// Whether the stack was deployed with an earlier value of the export or output.
     stale: bool,
     /// Whether the source has no record, or has a record without this export.
     missing: bool,
@@ -219,6 +222,21 @@ fn unreadable(key: &RecordKey, error: &Error) -> Error {
 }
 
 impl Picture {
+    /// Marks the reads whose outputs are gone, or have other values by now.
+    pub fn compare_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
+        for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
+            let Ok(at) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else { continue };
+            let value = reader.value_in(outputs);
+            let source = VertexId::Stack(reader.source.clone());
+            for read in &mut self.stacks[at].reads {
+                if read.kind == Kind::Weak && read.name == reader.output && read.source == source {
+                    read.missing = value.is_none();
+                    read.stale = value.is_some() && reader.compare(value) == Match::Other;
+                }
+            }
+        }
+    }
+
     /// Returns the retired exports that stacks of CloudFormation may import, each with its stack and its importers so far.
     pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, String, &mut BTreeSet<RecordKey>)> {
         let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
@@ -239,7 +257,7 @@ impl Picture {
     }
 
     /// Returns `{stacks: [{stack, region, imports: [{export, stack, region, stale?, missing?}], outputReads:
-    /// [{output, stack, region, missing?}], cfnImports: [{export, region}], exports: [name], withdrawing:
+    /// [{output, stack, region, stale?, missing?}], cfnImports: [{export, region}], exports: [name], withdrawing:
     /// [name]}], warnings: [text]}`.
     ///
     /// Only `imports` protect their producers. `stale` means that the stack was deployed with an earlier value, and

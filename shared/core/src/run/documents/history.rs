@@ -11,6 +11,7 @@ use crate::input::options::is_default;
 use crate::name::RecordKey;
 use crate::plan::{Operation, Plan, Step, deleted_with_parent};
 use crate::revision::history::{Before, EntryKey, Occasion};
+use crate::run::plan::StackReason;
 use crate::run::queue::roster::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::state::ResourceLocation;
@@ -90,20 +91,21 @@ impl Entry {
             let to = ResourceLocation { stack: own.stack.clone(), logical_id: id.to_owned() };
             Some(Moved { from: record.view(id)?.arrival()?.from, to })
         };
-        let is_own = |it: &&StackOfLevel| task.stack(&it.key()).is_ok_and(|it| !it.follows);
+        let is_own =
+            |it: &&StackOfLevel| task.stack(&it.key()).is_ok_and(|it| it.reason != StackReason::Follower);
         let is_small = task.stacks.len() <= STACKS_PER_WAVE;
         let entry = Self {
             execution: config.run.execution.clone(),
             claims: task.claims.clone(),
             revision: Some(revision),
-            app: own.tenure.app.as_ref().map(|app| app.name.clone()),
+            app: own.app.as_ref().map(|app| app.name.clone()),
             stage: own.stage.clone(),
             stacks: config.levels.iter().flatten().filter(|it| is_small && is_own(it)).cloned().collect(),
             changes,
             moves: record.arrivals().filter_map(moved).collect(),
             imported: own.existing.keys().filter(|id| record.view(id).is_none()).cloned().collect(),
         };
-        let occasion = if own.follows { Occasion::Follow } else { task.occasion };
+        let occasion = if own.reason == StackReason::Follower { Occasion::Follow } else { task.occasion };
         Ok(Some((EntryKey { at: stack.begun_at, occasion, before, run: config.run.name.clone() }, entry)))
     }
 

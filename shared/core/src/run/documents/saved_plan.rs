@@ -175,14 +175,11 @@ impl Basis {
         let foreign = read.foreign_exports.iter().map(|(name, found)| json!([name, found.value]));
         let foreign =
             foreign.chain(read.foreign_outputs.iter().map(|(it, value)| json!([it.to_string(), value])));
-        // A stack expires some time after its deploy, not after its plan.
-        let mut config = stack.stack.inputs.config.clone();
-        config.tenure.expiry = None;
         Self {
             record,
             imports: digest(exports.chain(outputs).chain(foreign).collect()),
             lookups: digest(json!(plan.lookups)),
-            templates: digest(json!(config)),
+            templates: digest(stack.stack.inputs.config.planned_part()),
             steps: digest(plan.steps().map(|it| json!([it.id, it.operation, it.may_replace])).collect()),
         }
     }

@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::assembly::SelectedStack;
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
+use crate::references::edges::{Edge, EdgeKind};
 use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
 use crate::revision::{Revision, required_resources};
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
+use crate::state::OutputRead;
 use crate::state::tree::id;
 use crate::state::{Provenance, Record};
 
@@ -54,13 +56,18 @@ impl Producers {
                 names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
             let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
             let root = lock_of(key);
-            let all: Vec<RecordKey> =
-                sources.chain(owners).map(|it| lock_of(&it)).filter(|it| *it != root).collect();
+            let read = Edge::of(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
+            let all: Vec<RecordKey> = sources
+                .chain(owners)
+                .chain(read.map(|edge| edge.producer))
+                .map(|it| lock_of(&it))
+                .filter(|it| *it != root)
+                .collect();
             self.0.entry(root).or_default().extend(all);
         }
     }
 
-    /// Returns the stacks that import from any of these.
+    /// Returns the stacks that import or read from any of these.
     pub fn consumers_of<'p>(
         &'p self,
         stacks: &'p BTreeSet<RecordKey>,
@@ -84,8 +91,19 @@ pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<String> 
 }
 
 impl UnplannedStack {
-    pub fn follows(&self) -> bool {
-        self.stack.inputs.config.follows
+    /// Whether a record of the stack lists a read of an output that its templates do not have.
+    pub fn has_left_over_reads(&self) -> bool {
+        let wanted = self.reads().outputs;
+        let is_wanted = |listed: &OutputRead| {
+            wanted.keys().any(|read| {
+                read.output == listed.output_name
+                    && read.source.stack.as_str() == listed.source_stack
+                    && read.source.region.as_str() == listed.source_region
+            })
+        };
+        let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());
+        self.has_left_over_imports()
+            || listed.flat_map(|reads| reads.output_reads).any(|read| !is_wanted(&read))
     }
 
     /// Whether a record of the stack lists an import that its templates do not have. A deploy that fails without a rollback leaves such
@@ -96,27 +114,30 @@ impl UnplannedStack {
         listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(&import.export_name))
     }
 
-    /// Whether the stack holds only the values that the plan imports, and has them from the same stacks.
+    /// Whether the stack holds only the values that the plan imports and reads, and has them from the same stacks.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
-        Safeguard::SpareCurrentConsumers.is_on()
-            && self.records().all(|(path, record)| {
-                let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else {
-                    return false;
+        self.records().all(|(path, record)| {
+            let (Ok(before), Some(part)) = (Reads::of(record), planned.parts.get(path)) else {
+                return false;
+            };
+            let mut outputs = part.reads.read_values.iter();
+            if outputs.any(|(read, value)| before.read_values.get(read) != Some(value)) {
+                return false;
+            }
+            part.reads.imports.iter().all(|import| {
+                let name = &import.export_name;
+                let now = part.reads.holds.get(name).and_then(|values| values.first());
+                let is_current = |held: &Provenance| {
+                    now.is_some_and(|now| {
+                        held.value == now.value
+                            && held.resources.keys().all(|it| now.resources.contains_key(it))
+                    })
                 };
-                part.reads.imports.iter().all(|import| {
-                    let name = &import.export_name;
-                    let now = part.reads.holds.get(name).and_then(|values| values.first());
-                    let is_current = |held: &Provenance| {
-                        now.is_some_and(|now| {
-                            held.value == now.value
-                                && held.resources.keys().all(|it| now.resources.contains_key(it))
-                        })
-                    };
-                    (before.imports.contains(import)
-                        || before.cfn_imports.iter().any(|it| it.export_name == *name))
-                        && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
-                })
+                (before.imports.contains(import)
+                    || before.cfn_imports.iter().any(|it| it.export_name == *name))
+                    && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
             })
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Decides from the [histories](crate::revision::history) of stacks what a rollback deploys. `docs/history.md` has the rules.
 
+pub mod selection;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::{Code, Error, Result};

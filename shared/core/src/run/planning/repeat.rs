@@ -7,6 +7,7 @@ use crate::name::RecordKey;
 use crate::plan::{Operation, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
+use crate::run::plan::StackReason;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::state::Record;
 use crate::state::tree::{NESTED, parts};
@@ -25,7 +26,7 @@ pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option
     Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
 }
 
-/// Returns what [`Tenure::expected_revision`](crate::run::documents::config::Tenure::expected_revision) is for a record.
+/// Returns what [`StackConfig::expected_revision`] is for a record.
 pub fn named_revision(record: Option<&Record>) -> String {
     record.and_then(|record| record.deploy()?.revision).map(|digest| digest.to_string()).unwrap_or_default()
 }
@@ -35,7 +36,7 @@ pub fn named_revision(record: Option<&Record>) -> String {
 /// # Errors
 /// Returns `PlanOutdated`.
 pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&Record>) -> Result<()> {
-    if config.tenure.expected_revision.as_ref().is_none_or(|expected| *expected == named_revision(record)) {
+    if config.expected_revision.as_ref().is_none_or(|expected| *expected == named_revision(record)) {
         return Ok(());
     }
     let message = format!("another run has deployed {key} since this one has read its record");
@@ -72,7 +73,11 @@ impl UnplannedStack {
                 && !is_asked_for(step)
         };
         let Some(step) = planned.plan.deletes.iter().find(is_unknown) else { return Ok(()) };
-        let code = if config.follows { Code::StackHasActiveImportsError } else { Code::RevisionMismatch };
+        let code = if config.reason == StackReason::Follower {
+            Code::StackHasActiveImportsError
+        } else {
+            Code::RevisionMismatch
+        };
         let message = format!(
             "{} cannot be redeployed, because its last successful deploy did not have `{}`",
             self.key(),

@@ -163,7 +163,7 @@ impl BoundStack {
             notification_arns: config.notification_arns.clone(),
             role: config.role.clone(),
             proxy,
-            app: config.tenure.app.clone(),
+            app: config.app.clone(),
         })
     }
 }

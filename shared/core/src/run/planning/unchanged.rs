@@ -17,6 +17,7 @@ use crate::run::steps::commit::{commit, warnings};
 use crate::run::steps::finish::{Outcome, StackReport, StackSummary};
 use crate::run::steps::publish::Evaluation;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::safeguard::Safeguard;
 use crate::state::CURRENT_VERSION;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{extract, key_of, stabilizing_resources};
@@ -79,16 +80,17 @@ impl Certainty {
         is_certain && is_idle
     }
 
-    /// Takes a [follower](super::followers) out of the run if it is certain to hold no old value. Returns whether it has done so.
-    pub fn leave_alone(&mut self, stack: &UnplannedStack, planned: &Planned) -> bool {
-        let is_current = stack.follows()
+    /// Whether a stack is certain to hold no old value of another one.
+    pub fn is_current(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
+        Safeguard::SpareCurrentConsumers.is_on()
             && !waits(planned)
             && self.keeps_imports(planned)
-            && stack.holds_current_values(planned);
-        if is_current {
-            self.stacks.retain(|key| key != stack.key());
-        }
-        is_current
+            && stack.holds_current_values(planned)
+    }
+
+    /// Takes a [follower](super::followers) out of the run, so that its values stay as they are.
+    pub fn leave_out(&mut self, key: &RecordKey) {
+        self.stacks.retain(|other| other != key);
     }
 
     /// Whether what a plan knows is still true when the stacks before it are deployed.
@@ -127,8 +129,7 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     let plan = &planned.plan;
     let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
     let is_stable = stabilizing_resources(&stack.record).is_empty();
-    let has_work =
-        plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.stack.inputs.config.is_former;
+    let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
     if has_work || plan.kept.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
         return Ok(None);
     }

@@ -9,23 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::name::RecordKey;
 use crate::plan::provenance::fingerprint;
+use crate::references::edges::Edge;
 use crate::references::export_state::lock_of;
 use crate::references::holds;
+use crate::run::RunOperation;
 use crate::safeguard::Safeguard;
-use crate::state::{CfnImport, Import, OutputRead, Record};
+use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
 
 /// Returns the id of a stack within a run: `name/region`.
 pub fn id(key: &RecordKey) -> String {
     format!("{}/{}", key.stack, key.region)
-}
-
-/// Which references on record decide the order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reads {
-    /// Only `imports`, which protect their producer.
-    Strong,
-    /// Also `outputReads`, unless they contradict the imports.
-    All,
 }
 
 /// A stack, and the stacks of the run that it uses.
@@ -52,18 +45,19 @@ impl Uses {
     /// Records of stacks outside the run are ignored. So are records that do not say what they import (rule E35)
     /// and entries that cannot be read, because the scan for consumers protects the producers, not this order.
     ///
-    /// References are added in the order of the keys: imports, then resources that are held in other ways, then unfinished
-    /// moves, then output reads. One that would close a circle is ignored.
+    /// References are added in the order of the keys: imports, then resources that are held in other ways, then unfinished moves, then
+    /// reads of outputs, then mere dependencies. One that would close a circle is ignored.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r Record)>,
-        reads: Reads,
+        operation: RunOperation,
     ) -> Self {
         let stacks: BTreeSet<RecordKey> = stacks.into_iter().collect();
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
         let place = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
         let source = |stack: &str, region: &str| place(&RecordKey::parse(stack, region).ok()?);
-        let (mut strong, mut moving, mut weak) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let [mut strong, mut returning, mut moving, mut weak, mut declared] =
+            std::array::from_fn(|_| BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
         let held = if Safeguard::OrderByHolds.is_on() {
@@ -79,22 +73,44 @@ impl Uses {
             let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
             let region = stacks[user].region.as_str();
             moving.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
-            if reads == Reads::All {
-                let outputs = record.reads::<OutputRead>().unwrap_or_default();
-                let sources = outputs.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
-                weak.extend(sources.map(|producer| (user, producer)));
+            if operation == RunOperation::Destroy {
+                // A destroy takes such a move back, so the old stack has the resource.
+                let arrivals = record.resources().filter_map(|(_, state)| state.arrival());
+                let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
+                returning.extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
             }
+            let outputs = record.reads::<OutputRead>().unwrap_or_default();
+            let sources = outputs.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
+            weak.extend(sources.map(|producer| (user, producer)));
+            let dependencies = record.reads::<Dependency>().unwrap_or_default();
+            let sources = dependencies.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
+            declared.extend(sources.map(|producer| (user, producer)));
         }
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
-        for (user, producer) in strong.into_iter().chain(held).chain(moving).chain(weak) {
+        for (user, producer) in [strong, returning, held, moving, weak, declared].into_iter().flatten() {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
             }
         }
         uses.ranks = uses.rank();
         uses
+    }
+
+    /// Adds edges that are not on record, unless they would close a circle.
+    #[must_use]
+    pub fn and(mut self, edges: impl IntoIterator<Item = Edge>) -> Self {
+        for edge in edges {
+            let places = [&edge.consumer, &edge.producer].map(|key| self.stacks.binary_search(key));
+            if let [Ok(user), Ok(producer)] = places
+                && !self.reaches(producer, user)
+            {
+                self.add(user, producer);
+            }
+        }
+        self.ranks = self.rank();
+        self
     }
 
     /// Returns the stacks of the run that use this one, and its rank.
@@ -199,7 +215,7 @@ mod tests {
     use crate::references::testing::{consumer, key, producer, record, record_of};
 
     /// `A>B` means that the record of A imports from B, and `A~>B` that it reads an output of B.
-    fn uses(stacks: &str, records: &str, reads: Reads) -> Uses {
+    fn uses(stacks: &str, records: &str, operation: RunOperation) -> Uses {
         let stacks: Vec<RecordKey> = stacks.split(' ').map(key).collect();
         let mut found: BTreeMap<&str, (Vec<&str>, Vec<&str>)> = BTreeMap::new();
         for edge in records.split(' ').filter(|edge| !edge.is_empty()) {
@@ -224,7 +240,7 @@ mod tests {
                 (key(stack), record(stack, fields))
             })
             .collect();
-        Uses::on_record(stacks, records.iter().map(|(key, record)| (key, record)), reads)
+        Uses::on_record(stacks, records.iter().map(|(key, record)| (key, record)), operation)
     }
 
     fn names(keys: &[&RecordKey]) -> String {
@@ -254,10 +270,10 @@ mod tests {
             // A circle is broken at the reference that comes last.
             ("A B", "A>B B>A", "A:0[] B:1[A]"),
             ("A B C", "A>B B>C C>A", "A:0[] B:1[A] C:2[B]"),
-            ("A B", "B~>A", "A:0[] B:0[]"),
+            ("A B", "B~>A", "A:1[B] B:0[]"),
         ];
         for (stacks, records, expected) in table {
-            let run = uses(stacks, records, Reads::Strong);
+            let run = uses(stacks, records, RunOperation::Deploy);
             let told: Vec<String> = stacks
                 .split(' ')
                 .map(|stack| {
@@ -267,7 +283,7 @@ mod tests {
                 .collect();
             assert_eq!(told.join(" "), expected, "{stacks} {records}");
         }
-        assert_eq!(uses("A", "", Reads::Strong).of(&key("Other")), (vec![], 0));
+        assert_eq!(uses("A", "", RunOperation::Deploy).of(&key("Other")), (vec![], 0));
     }
 
     #[test]
@@ -285,7 +301,7 @@ mod tests {
             ("A B", "A~>B B~>A", "A[B] | B[]"),
         ];
         for (stacks, records, expected) in table {
-            assert_eq!(levels(&uses(stacks, records, Reads::All)), expected, "{stacks} {records}");
+            assert_eq!(levels(&uses(stacks, records, RunOperation::Destroy)), expected, "{stacks} {records}");
         }
     }
 
@@ -297,7 +313,7 @@ mod tests {
             (key("C"), record("C", json!({"imports": [{"exportName": "X"}]}))),
         ];
         let stacks = records.iter().map(|(key, _)| key.clone());
-        let uses = Uses::on_record(stacks, records.iter().map(|(key, it)| (key, it)), Reads::All);
+        let uses = Uses::on_record(stacks, records.iter().map(|(key, it)| (key, it)), RunOperation::Destroy);
         assert_eq!(levels(&uses), "A[] B[] C[]");
     }
 
@@ -309,7 +325,7 @@ mod tests {
         ]});
         let own = record("A", reads);
         let stacks = [abroad.clone(), key("A")];
-        let uses = Uses::on_record(stacks, [(&key("A"), &own)], Reads::All);
+        let uses = Uses::on_record(stacks, [(&key("A"), &own)], RunOperation::Destroy);
         assert_eq!(uses.of(&abroad), (vec![&key("A")], 1));
         assert_eq!(id(&abroad), "A/eu-west-1");
     }
@@ -319,7 +335,7 @@ mod tests {
         let stacks: Vec<String> = (100..200).map(|at| format!("S{at}")).collect();
         let edges: Vec<String> =
             (100..200).flat_map(|at| (100..at).map(move |of| format!("S{at}>S{of}"))).collect();
-        let uses = uses(&stacks.join(" "), &edges.join(" "), Reads::All);
+        let uses = uses(&stacks.join(" "), &edges.join(" "), RunOperation::Destroy);
         assert_eq!(uses.of(&key("S100")).1, 99);
         assert!(uses.levels().iter().all(|level| level.len() == 1 && level[0].1.len() <= 1));
     }

@@ -8,11 +8,13 @@ use serde_json::{Map, Value, json};
 use crate::plan::show::{Difference, differences};
 use crate::plan::{self, Plan, PlannedResources, show};
 use crate::references::exports::Why;
+use crate::run::plan::StackReason;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::schema;
 use crate::state::tree::{id, key_of};
 use crate::state::{AppMembership, Record};
 use crate::template::{Doubt, ValueSources};
+use crate::value::Node;
 
 impl UnplannedStack {
     /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
@@ -20,7 +22,6 @@ impl UnplannedStack {
     pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> show::Around {
         let mut around = show::Around {
             assets: self.stack.inputs.config.templates.asset_count,
-            follows: self.follows(),
             account: Some(self.routing.account.to_string()),
             settings: self.settings(&planned.plan),
             policies: self.policies(&planned.plan),
@@ -109,10 +110,10 @@ impl UnplannedStack {
         // A plan has no times, so that equal plans have equal documents.
         let later = if old.expires_at.is_some() && expires_at != old.expires_at { "later" } else { "yes" };
         for (name, old, new) in [
-            ("App", json!(app(&old.app)), json!(app(&config.tenure.app))),
+            ("App", json!(app(&old.app)), json!(app(&config.app))),
             ("RollbackTriggers", json!(old.rollback_triggers), json!(config.rollback_triggers(&self.record))),
             ("Expires", json!(old.expires_at.map(|_| "yes")), json!(expires_at.map(|_| later))),
-            ("Pruned", Value::Null, json!(config.tenure.is_pruned.then_some(true))),
+            ("Pruned", Value::Null, json!((config.reason == StackReason::Leaving).then_some(true))),
         ] {
             for (settings, value) in [(&mut before, old), (&mut after, new)] {
                 if !value.is_null() {
@@ -136,6 +137,19 @@ impl UnplannedStack {
             Some((step.id.clone(), worst))
         };
         plan.applies.iter().filter_map(evaluate).collect()
+    }
+
+    /// Returns the text that a property will have after a plan, unless it may still change or has a secret.
+    pub(crate) fn certain_text(&self, plan: &Plan, id: &str, property: &str) -> Option<String> {
+        let tree = self.tree().ok()?;
+        let resources = PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let Node::Map(properties) =
+            resources.doubting(Doubt::Possible, || tree.properties(id, known)).ok()?
+        else {
+            return None;
+        };
+        properties.get(property)?.as_plain().map(str::to_owned)
     }
 
     /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.

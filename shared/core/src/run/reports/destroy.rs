@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Cause, Code, Error, Result};
+use crate::error::{Cause, Code, Error};
 use crate::name::{RecordKey, Region, StackName};
-use crate::plan::{self, Operation, Plan};
-use crate::run::documents::config::DestroyTask;
+use crate::plan::{Operation, Plan};
 use crate::run::steps::finish::first_items;
-use crate::run::steps::prepare::protection;
 use crate::state::{Record, ResourceState};
 use crate::text::wrap;
 
@@ -44,20 +42,13 @@ pub fn destinations(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
     record.departures().into_iter().map(|(_, to)| RecordKey::new(to.stack, key.region.clone())).collect()
 }
 
-/// Refuses to destroy a stack with a resource that its former stack has not let go of, and may still use. `is_destroyed_too` says
-/// whether that stack goes in the same run. It lets go only of what the new stack has been deployed with.
+/// Refuses to destroy a stack with a resource that its former stack, which stays, has not let go of and may still use.
 pub fn unfinished_move(
     (key, record): (&RecordKey, &Record),
     (former, there): (&RecordKey, &Record),
-    is_destroyed_too: bool,
 ) -> Option<Error> {
-    let is_held = |id: &&str| {
-        record.resource(id).is_some_and(|state| {
-            there.has_departure_of(&state)
-                && !(is_destroyed_too && state.arrival().is_some_and(|it| it.published))
-        })
-    };
-    let id = record.arrivals().find(is_held)?;
+    let is_held = |id: &&str| record.resource(id).is_some_and(|state| there.has_departure_of(&state));
+    let id = record.arrivals().find(is_held).filter(|_| former.region == key.region)?;
     Some(move_not_finished(key, &format!("`{id}` from {former}")))
 }
 
@@ -70,52 +61,35 @@ pub fn unfinished_departure(
     let is_waiting = |state: &ResourceState| {
         record.has_departure_of(state) && state.arrival().is_some_and(|it| !it.published)
     };
-    let (id, _) = there.resources().find(|(_, state)| is_waiting(state))?;
+    let (id, _) =
+        there.resources().find(|(_, state)| is_waiting(state)).filter(|_| new.region == key.region)?;
     Some(move_not_finished(key, &format!("`{id}` to {new}")))
 }
 
 fn move_not_finished(key: &RecordKey, moved: &str) -> Error {
     let message = format!("{key} cannot be destroyed, because the move of {moved} is not finished");
-    Error::new(Code::CannotMove, message).hint(
-        "finish the move, or undo it: first deploy an app that has the resource in one of the two stacks",
-    )
+    Error::new(Code::CannotMove, message)
+        .hint("destroy both stacks together, or first deploy an app that has the resource in one of the two")
 }
 
 impl DestroyOutlook {
-    /// Begins with the refusals that `begin` has found.
-    pub fn new(task: &DestroyTask) -> Self {
-        Self { deletes: Vec::new(), retains: Vec::new(), refusals: task.refusals.clone() }
-    }
-
-    /// Adds a stack, and returns its plan. `open` are the resources for which another run has calls without an outcome.
-    ///
-    /// # Errors
-    /// Returns the errors of [`plan::destroy`].
-    pub fn plan(
-        &mut self,
-        task: &DestroyTask,
-        key: &RecordKey,
-        record: &Record,
-        open: &[String],
-    ) -> Result<Plan> {
-        let mut plan = plan::destroy(key, record, &task.retained())?;
-        if !task.retain_all {
-            self.refusals.extend(protection(key, record).as_ref().map(Cause::from));
+    /// Lists what the plans of the stacks delete and retain.
+    pub fn new<'p>(plans: impl IntoIterator<Item = &'p Plan>, refusals: Vec<Cause>) -> Self {
+        let mut outlook = Self { deletes: Vec::new(), retains: Vec::new(), refusals };
+        for plan in plans {
+            for step in plan.steps() {
+                let list = match step.operation {
+                    Operation::Delete => &mut outlook.deletes,
+                    // The other stack of a move has the resource now.
+                    Operation::Retain if !step.lets_go() => &mut outlook.retains,
+                    _ => continue,
+                };
+                let RecordKey { stack, region } = plan.key.clone();
+                let (logical_id, type_name) = (step.logical_id.clone(), step.type_name.clone());
+                list.push(Resource { stack, region, logical_id, type_name });
+            }
         }
-        for step in plan.steps() {
-            let list = match step.operation {
-                Operation::Delete => &mut self.deletes,
-                Operation::Retain => &mut self.retains,
-                _ => continue,
-            };
-            let RecordKey { stack, region } = key.clone();
-            let (logical_id, type_name) = (step.logical_id.clone(), step.type_name.clone());
-            list.push(Resource { stack, region, logical_id, type_name });
-        }
-        plan.warnings.extend(open.iter().map(|id| {
-            format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")
-        }));
-        Ok(plan)
+        outlook
     }
 
     /// Returns a warning for each refusal.

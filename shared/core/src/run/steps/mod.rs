@@ -9,7 +9,6 @@ pub mod finish;
 pub mod prepare;
 pub mod publish;
 pub mod resolve;
-pub mod review;
 pub mod rewrite;
 pub mod rules;
 pub mod watch;

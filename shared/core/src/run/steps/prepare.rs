@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::review::{Bound, ReviewedPermissions};
-use crate::error::{Code, Error};
+use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::ReleasedExports;
 use crate::references::exports::{Difference, Why};
 use crate::references::scan::{Consumer, Scan};
+use crate::run::plan::{Bound, Deployment, ReviewedPermissions};
 use crate::run::planning::moves::Move;
 use crate::run::queue::order;
 use crate::run::{Document, document};
@@ -64,9 +64,29 @@ pub struct PreparedStack {
     /// See [`crate::plan::Plan::follows_permissions`].
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
+    /// See [`crate::plan::Plan::awaits_dependents`].
+    #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_dependents: bool,
     /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,
+}
+
+impl PreparedStack {
+    /// Keeps the plan that a stack has at its turn within what was judged.
+    ///
+    /// # Errors
+    /// Returns `PlanOutdated`, or the error of [`UnplannedStack::check_repeat`](super::resolve::UnplannedStack::check_repeat).
+    pub fn enforce(&self, deployment: &mut Deployment) -> Result<()> {
+        let Deployment { stack, planned } = deployment;
+        stack.check_repeat(planned)?;
+        if let Some(bound) = &self.bound {
+            bound.enforce(&mut planned.plan)?;
+        }
+        self.permissions
+            .as_ref()
+            .map_or(Ok(()), |permissions| permissions.check(&planned.plan, &stack.record))
+    }
 }
 
 impl Prepared {

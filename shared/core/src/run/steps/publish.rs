@@ -106,8 +106,8 @@ impl Evaluation {
                 tags: tree.tags(path, known)?,
                 termination_protection: root && bound.inputs.config.termination_protection,
                 role: if root { bound.inputs.config.role.clone() } else { None },
-                is_dissolving: root && bound.inputs.config.is_former,
-                app: config.and_then(|config| config.tenure.app.clone()),
+                is_dissolving: root && bound.inputs.config.reason.leaves(),
+                app: config.and_then(|config| config.app.clone()),
                 rollback_triggers: config.and_then(|config| config.rollback_triggers(record)),
                 expires_at: config.and_then(|config| config.expires_at(record)),
                 ..Deploy::default()
@@ -116,9 +116,13 @@ impl Evaluation {
             let outputs = tree.outputs(path, known)?;
             let origins =
                 Tracer { tree, record, imports: &plan.imports }.origins(path, &exports::listing(&outputs));
+            let mut reads = plan.imports.of(&reads, &stack.pseudo.account);
+            if root {
+                reads.depends_on = plan.imports.unread(&bound.inputs.config.depends_on);
+            }
             let evaluated = StackEvaluation {
                 published: Published { origins, ..exports::publish(&outputs)? },
-                reads: plan.imports.of(&reads, &stack.pseudo.account),
+                reads,
                 deploy,
             };
             stacks.insert(path.to_owned(), evaluated);

@@ -22,6 +22,7 @@ use crate::references::imports;
 use crate::references::proxy::ProxyPlan;
 use crate::references::removed::RemovedResources;
 use crate::revision::Revision;
+use crate::run::plan::StackReason;
 use crate::run::planning::retirement::without;
 use crate::run::planning::stack::{BoundStack, StackInputs};
 use crate::run::{StackRef, document};
@@ -68,6 +69,8 @@ pub struct PlanDocument {
     pub retired: RetiredExports,
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
+    #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_dependents: bool,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
@@ -114,6 +117,7 @@ impl PlanDocument {
             proxy: plan.proxy,
             retired: plan.retired,
             follows_permissions: plan.follows_permissions,
+            awaits_dependents: plan.awaits_dependents,
             counts,
             warnings: plan.warnings,
             outputs,
@@ -141,6 +145,7 @@ impl PlanDocument {
             proxy: self.proxy,
             retired: self.retired,
             follows_permissions: self.follows_permissions,
+            awaits_dependents: self.awaits_dependents,
             warnings: self.warnings,
         }
     }
@@ -182,6 +187,7 @@ impl Resolved {
             deletes: plan.deletes.len(),
             held: !(plan.held.is_empty() && plan.replaced.is_empty())
                 || plan.awaits_exports()
+                || plan.awaits_dependents
                 || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
@@ -293,6 +299,10 @@ impl UnplannedStack {
 
     pub fn key(&self) -> &RecordKey {
         &self.stack.inputs.key
+    }
+
+    pub const fn reason(&self) -> StackReason {
+        self.stack.inputs.config.reason
     }
 
     /// Returns the stack with its nested stacks.
@@ -440,8 +450,11 @@ impl UnplannedStack {
                     None => references,
                 };
                 let reads = self.own_reads.get(path);
-                let reads =
+                let mut reads =
                     reads.map(|reads| imported.of(reads, self.routing.account.as_str())).unwrap_or_default();
+                if path.is_empty() {
+                    reads.depends_on = imported.unread(&self.stack.inputs.config.depends_on);
+                }
                 let before = self.before(path).unwrap_or_else(|| new(path));
                 for step in &mut plan.applies {
                     let mut exports = RemovedResources::exports_at_risk(step, &before, &references);
@@ -483,6 +496,7 @@ impl UnplannedStack {
             part.reads.imports.is_subset(&recorded.imports)
                 && part.reads.output_reads.is_subset(&recorded.output_reads)
                 && part.reads.cfn_imports.is_subset(&recorded.cfn_imports)
+                && part.reads.depends_on.is_subset(&recorded.depends_on)
         };
         let quiet = |part: &StackChanges| {
             let difference = &part.difference;
@@ -643,6 +657,7 @@ impl Planned {
         }
         self.plan.held = prepared.held;
         self.plan.follows_permissions = prepared.follows_permissions;
+        self.plan.awaits_dependents = prepared.awaits_dependents;
         self.plan.warnings.extend(prepared.warnings);
     }
 

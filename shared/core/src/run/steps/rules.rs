@@ -8,9 +8,11 @@ use crate::assembly::input::Claims;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::Plan;
+use crate::plan::show::StackView;
 use crate::references::abridged;
 use crate::run::Run;
 use crate::run::documents::saved_plan::id_of;
+use crate::run::plan::Action;
 use crate::text::one_line;
 
 /// The version of the document that the review function gets.
@@ -83,15 +85,10 @@ pub fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
     )
 }
 
-/// Returns the event of the review function. `shown` are the documents of the plans.
-pub fn review_request(
-    run: &Run,
-    action: &str,
-    claims: &Claims,
-    shown: &[crate::plan::show::StackView],
-) -> Value {
+/// Returns the event of the review function. `shown` are the views of the stacks.
+pub fn review_request(run: &Run, action: Action, claims: &Claims, shown: &[StackView]) -> Value {
     json!({
-        "formatVersion": FORMAT_VERSION, "action": action, "dryRun": run.dry_run, "execution": run.execution,
+        "formatVersion": FORMAT_VERSION, "action": action.to_string(), "dryRun": run.dry_run, "execution": run.execution,
         "claims": claims, "stacks": shown,
     })
 }

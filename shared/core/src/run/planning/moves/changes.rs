@@ -85,7 +85,12 @@ pub fn arrivals(
     {
         // A resource that comes back has not been let go yet.
         let earlier = record.departures().into_iter().filter(|(left, _)| left.state.has_same_id(state));
-        changes.extend(earlier.map(|(left, _)| Change::Forget(left)));
+        let earlier: Vec<_> = earlier.map(|(left, _)| left).collect();
+        // What it was built on here is still on record.
+        let mut dependencies: Vec<String> =
+            earlier.iter().flat_map(|left| left.state.dependencies()).collect();
+        dependencies.retain(|id| record.view(id).is_some());
+        changes.extend(earlier.into_iter().map(Change::Forget));
         let came_along = |id: &String| {
             let found = moves
                 .iter()
@@ -93,7 +98,8 @@ pub fn arrivals(
             found.map(|it| it.to.logical_id.clone())
         };
         let mut state = state.clone().arrived(&moved.from, &moved.to);
-        state.set_dependencies(&state.dependencies().iter().filter_map(came_along).collect::<Vec<_>>());
+        dependencies.extend(state.dependencies().iter().filter_map(came_along));
+        state.set_dependencies(&dependencies);
         changes.push(Change::Put { logical_id: moved.to.logical_id.clone(), state });
     }
     changes

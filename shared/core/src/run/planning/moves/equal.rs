@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Membership, Move, Mover, MovingStack, describe};
+use super::{Move, Mover, MovingStack, describe};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::snapshots::{self, Capture, Freshness, has_hashed_id};
@@ -205,15 +205,14 @@ impl Mover {
         {
             return false;
         }
-        let is_in_stage =
-            matches!(source.membership, Membership::App(_)) && source.membership == target.membership;
+        let is_in_stage = source.stage.is_some() && source.stage == target.stage;
         if self.is_auto && is_in_stage || source.successor.as_ref() == Some(&target.key.stack) {
             return true;
         }
         // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
         let is_bound = likeness == Likeness::SameName
             || companion(state.resource_type()).is_some()
-            || source.membership.has_left();
+            || source.reason.leaves();
         let has_moved = |need: &str| {
             let mut moves = self.moves.iter().filter(|it| it.leaves(&source.key) && it.enters(&target.key));
             // A rename within a stack has changed the dependencies on record too.
@@ -304,6 +303,9 @@ fn likeness((source, id, state): Leaver<'_>, new: &Newcomer) -> Option<Likeness>
         desired: &new.desired,
     };
     if matches!(change.required(), RequiredChange::Replace { .. }) {
+        return None;
+    }
+    if source.key != new.key && super::is_bound_to_its_place(state, &new.desired) {
         return None;
     }
     let identities = |properties: &Value| {

@@ -4,12 +4,13 @@
 
 use serde_json::Value;
 
-use super::{Membership, Mover, MovingStack};
+use super::{Mover, MovingStack};
 use crate::assembly::SelectedStack;
 use crate::error::{Code, Error};
 use crate::name::StackName;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
+use crate::run::plan::StackReason;
 use crate::state::tree::{NESTED, parts};
 use crate::state::{Record, ResourceState};
 
@@ -43,7 +44,7 @@ impl Mover {
     /// Refuses to delete what stays behind in former stacks, unless the mapping renames the whole stack or it was never deployed.
     /// Then that is an ordinary edit, but a resource with data goes only if it is among the `allowed`.
     pub(super) fn refusals_of_former_stacks(&self, allowed: &[String]) -> Vec<Error> {
-        let former = self.stacks.iter().filter(|stack| stack.membership == Membership::Former);
+        let former = self.stacks.iter().filter(|stack| stack.reason == StackReason::MoveSource);
         former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
     }
 

@@ -10,9 +10,11 @@ pub mod mapping;
 mod requested;
 #[cfg(test)]
 mod tests;
+mod undone;
 mod unmade;
 
 use crate::run::BTreeMap;
+use crate::run::plan::StackReason;
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
@@ -20,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::equal::{Ambiguity, Newcomer};
 use self::mapping::Mapping;
+pub use self::undone::taken_back;
 pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
@@ -77,16 +80,29 @@ impl Move {
 
     /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
     pub fn check(&self, plan: &Plan) -> Result<()> {
-        let mut steps = plan.applies.iter().filter(|step| step.id == self.to.logical_id);
-        match steps.find(|step| step.operation == Operation::Replace) {
-            Some(step) if self.crosses() && self.enters(&plan.key) => {
-                let why = format!("a change of {} would replace it", step.why.join(", "));
-                Err(refused(&self.from, &self.to, &why)
-                    .hint("move it as it is, and change it with the next deploy"))
-            }
-            _ => Ok(()),
+        if !self.crosses() || !self.enters(&plan.key) {
+            return Ok(());
         }
+        let Some(step) = plan.applies.iter().find(|step| step.id == self.to.logical_id) else {
+            return Ok(());
+        };
+        let outcome = match (step.operation, &step.before) {
+            (Operation::Replace, _) => "would",
+            (Operation::Update, Some(before)) if is_bound_to_its_place(before, &step.desired) => "may",
+            _ => return Ok(()),
+        };
+        let why = format!("a change of {} {outcome} replace it", step.why.join(", "));
+        Err(refused(&self.from, &self.to, &why).hint("move it as it is, and change it with the next deploy"))
     }
+}
+
+/// Whether a resource without data gets other properties that may need a new one, as a rule does on another event bus. The old one has
+/// to be deleted in its own stack, before what it is built on there. For a resource with data, the update is worth a try.
+fn is_bound_to_its_place(state: &ResourceState, desired: &serde_json::Value) -> bool {
+    let type_name = state.resource_type();
+    !holds_data(type_name)
+        && crate::schema::lookup(type_name)
+            .is_some_and(|schema| schema.may_replace(state.properties(), desired))
 }
 
 fn refused(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
@@ -103,29 +119,45 @@ pub fn old_id_in_use(from: &ResourceLocation, to: &ResourceLocation) -> Error {
     Error::new(Code::CannotMove, message).hint(hint)
 }
 
-/// Why a stack is in the run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Membership {
-    /// The app has it, in this stage.
-    App(String),
-    /// It is deployed with the template of its last deploy.
-    Repeated,
-    /// The app [no longer has it](former).
-    Former,
-    /// It is destroyed with all that does not move.
-    Pruned,
+/// What a run does about moves.
+#[derive(Debug, Default)]
+pub struct Moves {
+    /// The moves that it makes.
+    pub decided: Vec<Move>,
+    /// Only in a dry run: the moves that `auto` would add.
+    pub offered: Vec<Move>,
+    pub ambiguities: Vec<Ambiguity>,
+    /// What refuses the run, whatever its plans are.
+    pub refusals: Vec<Error>,
+    pub unmade: UnmadeEntries,
 }
 
-impl Membership {
-    const fn has_left(&self) -> bool {
-        matches!(self, Self::Former | Self::Pruned)
+impl Moves {
+    /// Whether a resource leaves a stack or enters it.
+    pub fn involve(&self, key: &RecordKey) -> bool {
+        self.decided.iter().any(|it| it.leaves(key) || it.enters(key))
+    }
+
+    /// Returns what is said with a stack about the entries of mapping files that the run does not make.
+    pub fn notes(&self, key: &RecordKey) -> Vec<String> {
+        self.unmade.notes.get(key).cloned().unwrap_or_default()
+    }
+
+    /// Returns all refusals, once the stacks are planned.
+    pub fn refusals_of<'p>(&self, plans: impl Iterator<Item = &'p Plan> + Clone) -> Vec<Error> {
+        let replaced =
+            plans.clone().flat_map(|plan| self.decided.iter().filter_map(|it| it.check(plan).err()));
+        let doubtful = plans.flat_map(|plan| self.unmade.check(plan));
+        replaced.chain(doubtful).chain(self.refusals.iter().cloned()).collect()
     }
 }
 
 #[derive(Clone, Debug)]
 struct MovingStack {
     key: RecordKey,
-    membership: Membership,
+    reason: StackReason,
+    /// The stage of the stack, unless it is deployed with the template of its last deploy.
+    stage: Option<String>,
     /// The new name of a stack that a mapping file renames as a whole.
     successor: Option<StackName>,
     /// The old and new ids of the resources that move only if a mapping file says so. Retired exports keep theirs in place.
@@ -187,17 +219,14 @@ impl Mover {
             let templates =
                 templates.chain(stack.deployed.templates.iter().map(|(path, it)| (path.as_str(), it)));
             let config = &stack.stack.inputs.config;
-            let membership = match (config.is_former, config.repeated_revision.is_none()) {
-                (true, _) if config.tenure.is_pruned => Membership::Pruned,
-                (true, _) => Membership::Former,
-                (false, true) => Membership::App(config.stage.clone()),
-                (false, false) => Membership::Repeated,
-            };
+            // The assembly does not know the stage of a stack that has left the app.
+            let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
             let retired =
                 if Safeguard::PinRetiredResources.is_on() { stack.record.retired() } else { BTreeMap::new() };
             Ok(MovingStack {
                 key: stack.key().clone(),
-                membership,
+                reason: config.reason,
+                stage: config.repeated_revision.is_none().then(|| stage.clone()),
                 successor: None,
                 pinned: templates
                     .flat_map(pinned)
@@ -311,7 +340,7 @@ impl Mover {
 
     /// Refuses templates that have the old id of a resource which has arrived in another stack and does not go back.
     fn refusals_of_old_ids(&self, stack: &MovingStack) -> Vec<Error> {
-        if !matches!(stack.membership, Membership::App(_)) {
+        if stack.reason.leaves() || stack.stage.is_none() {
             return Vec::new();
         }
         let refusal = |(left, to): (PendingDelete, ResourceLocation)| {

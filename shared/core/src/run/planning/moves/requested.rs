@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::mapping::{Entry, Mapping};
-use super::{Membership, Move, Mover, MovingStack, describe, refused};
+use super::{Move, Mover, MovingStack, describe, refused};
 use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
@@ -37,8 +37,7 @@ impl Mover {
                 let to = self.destination(mapping, region, entry);
                 let Some(source) = self.stack(region, &entry.from) else { continue };
                 if entry.renames_stack() {
-                    let is_rename =
-                        source.membership == Membership::Former && self.stack(region, &to).is_some();
+                    let is_rename = source.reason.leaves() && self.stack(region, &to).is_some();
                     Vec::extend(&mut successors, is_rename.then(|| (source.key.clone(), to.stack)));
                     continue;
                 }

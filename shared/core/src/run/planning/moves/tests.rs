@@ -2,14 +2,12 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::name::Account;
-use crate::plan::losses::loses_data;
 use crate::plan::snapshots::Capture;
 use crate::references::imported::Imported;
 use crate::run::documents::config::StackConfig;
 use crate::run::documents::saved_plan::{Basis, SavedPlan, check_bases, digest_of_records, requested_id};
 use crate::run::planning::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
-use crate::run::steps::review::{Names, Review};
 use crate::state::ProvisionedBy;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::template::Lookups;
@@ -51,7 +49,7 @@ fn in_stage(mut stack: UnplannedStack, stage: &str) -> UnplannedStack {
 /// Returns a stack that the app no longer has.
 fn former(name: &str, deployed: &Value) -> UnplannedStack {
     let mut stack = stack(name, deployed, &json!({}));
-    stack.stack.inputs.config.is_former = true;
+    stack.stack.inputs.config.reason = StackReason::MoveSource;
     stack
 }
 
@@ -331,36 +329,6 @@ fn p33_a_new_stack_whose_deploy_has_failed_goes_unless_it_has_data() {
     let [refusal] = &mover.refusals(&[])[..] else { panic!("there is not exactly one refusal") };
     assert!(refusal.hint_text().unwrap().ends_with("`--allow-data-loss New.Jobs`"), "{refusal}");
     assert!(mover.refusals(&["New.Jobs".to_owned()]).is_empty());
-}
-
-#[test]
-fn p34_only_named_resources_may_lose_their_data() {
-    let topic = json!({"Type": "AWS::SNS::Topic", "Properties": {}});
-    let stack = stack(
-        "Api",
-        &json!({"Jobs": queue(1), "News": topic, "Stays": queue(2)}),
-        &json!({"Stays": queue(2)}),
-    );
-    let (planned, paths) = (plan(&stack), [("Jobs".to_owned(), "Dev/Api/Jobs".to_owned())].into());
-    assert_eq!(planned.steps().filter(|it| loses_data(it)).count(), 1);
-    let review = |allowed: &str| Review {
-        refuses_data_loss: true,
-        allow_data_loss: vec![allowed.to_owned()],
-        ..Review::default()
-    };
-    let refused = |allowed: &str| {
-        review(allowed)
-            .refused_losses(&[(Names { key: stack.key(), paths: &paths }, &planned, &stack.record)], &[])
-            .len()
-    };
-    assert_eq!(["Jobs", "Api.Jobs", "Dev/Api/Jobs", "Stays", "Web.Jobs"].map(refused), [0, 0, 0, 1, 1]);
-
-    // A stack is planned again when its turn comes.
-    let bound = review("Jobs").bound(&planned).unwrap();
-    let mut later = stack;
-    later.recreate = vec!["Stays".to_owned()];
-    assert_eq!(bound.check(&planned), Ok(()));
-    assert_eq!(bound.check(&plan(&later)).unwrap_err().code(), Code::PlanOutdated);
 }
 
 #[test]

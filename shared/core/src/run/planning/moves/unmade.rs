@@ -144,7 +144,7 @@ impl Mover {
     fn is_wanted(&self, region: &Region, place: &ResourceLocation) -> Option<bool> {
         let stack = self.stack(region, place)?;
         Some(match place.logical_id.as_str() {
-            "" => !stack.membership.has_left(),
+            "" => !stack.reason.leaves(),
             id => stack.wanted.contains_key(id),
         })
     }

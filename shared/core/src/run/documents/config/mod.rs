@@ -1,26 +1,32 @@
 //! The document `run.json`: what a run has to do. It is written before anything is touched, by
 //! `rewrite-template` for a deploy and by `begin` for a destroy.
 
-use std::collections::BTreeSet;
+mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use self::stored::{StoredStack, StoredTask};
+use super::saved_plan::SavedPlan;
 use crate::assembly::description::AdoptedStack;
-use crate::assembly::input::{Claims, DestroyConditions};
+use crate::assembly::input::{Claims, DeployInput, DestroyConditions};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::expiry::Expiry;
-use crate::input::options::{Options, is_default};
+use crate::input::moves::MoveResources;
+use crate::input::options::{OnExportRemoval, Options, is_default};
 use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::Retained;
+use crate::references::edges::{Edge, EdgeKind};
 use crate::revision::history::Occasion;
+use crate::run::plan::{Action, Guards, StackReason};
 use crate::run::queue::order;
-use crate::run::steps::review::Review;
 use crate::run::{Run, document};
 use crate::state::tree::key_of;
 use crate::state::{AppMembership, Record};
@@ -48,46 +54,39 @@ pub enum Task {
     Destroy(DestroyTask),
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "StoredTask", into = "StoredTask")]
 pub struct DeployTask {
-    #[serde(flatten, serialize_with = "with_required_options", deserialize_with = "required_options")]
     pub options: Options,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub review: Review,
-    #[serde(default, skip_serializing_if = "is_default")]
+    pub guards: Guards,
+    pub requests: ResourceRequests,
     pub pending_outputs: PendingOutputs,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub occasion: Occasion,
-    #[serde(default, skip_serializing_if = "is_default")]
     pub claims: Claims,
     pub stacks: Vec<StackConfig>,
+    /// Only in a dry run: the beginning of the document under which the plan is kept.
+    pub to_save: Option<SavedPlan>,
+    /// Only in a dry run: the errors with which a deploy would have ended before it is planned.
+    pub refusals: Vec<Cause>,
 }
 
-/// Writes the options together with those that earlier releases require even if they have their defaults.
-fn with_required_options<S: serde::Serializer>(
-    options: &Options,
-    to: S,
-) -> std::result::Result<S::Ok, S::Error> {
-    let Options { rollback, fail, cfn_fallback, on_export_change, wait, service_calls, lock_timeout, .. } =
-        options;
-    let mut all = serde_json::json!({
-        "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
-        "serviceCalls": service_calls, "lockWaitSeconds": lock_timeout.lock_wait_seconds, "supersede": lock_timeout.supersede,
-    });
-    for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
-        all[name] = value.clone();
-    }
-    all.serialize(to)
+/// What the input asks for single resources, beyond what the templates say.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ResourceRequests {
+    /// The names of the resources to replace although they have not changed.
+    pub recreate: Vec<String>,
+    pub moves: MoveResources,
+    /// Whether the run is only to take resources off the record.
+    pub only_forgets: bool,
 }
 
-/// Reads the options. What decides whether a run may change or undo something is not guessed.
-fn required_options<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::Result<Options, D::Error> {
-    let all = Map::deserialize(from)?;
-    let required = ["rollback", "fail", "cfnFallback", "onExportChange", "wait", "serviceCalls"];
-    match required.into_iter().find(|name| !all.contains_key(*name)) {
-        Some(name) => Err(serde::de::Error::missing_field(name)),
-        None => serde_json::from_value(all.into()).map_err(serde::de::Error::custom),
+impl ResourceRequests {
+    pub fn of(input: &DeployInput) -> Self {
+        Self {
+            recreate: input.recreate.clone(),
+            moves: input.moves.clone(),
+            only_forgets: !input.forget.is_empty(),
+        }
     }
 }
 
@@ -105,7 +104,7 @@ pub struct DestroyTask {
     pub conditions: DestroyConditions,
     #[serde(default, skip_serializing_if = "is_default")]
     pub claims: Claims,
-    /// Only in a dry run: the errors with which `begin` would refuse a real destroy.
+    /// Only in a dry run: the errors for the locks that a real destroy would not get.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Cause>,
 }
@@ -132,12 +131,12 @@ impl StackOfLevel {
 }
 
 /// What the assembly and the run's input say about a stack.
-#[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(from = "StoredStack", into = "StoredStack")]
 pub struct StackConfig {
     pub stack: StackName,
     pub region: Region,
+    pub reason: StackReason,
     pub parameters: GivenParameters,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
@@ -145,43 +144,27 @@ pub struct StackConfig {
     /// The role that changes the resources, if it is not that of cdkd.
     pub role: Option<RoleArn>,
     pub templates: Templates,
+    /// The stacks on which the app makes this one depend, whether or not they are in the run.
+    pub depends_on: BTreeSet<RecordKey>,
     /// What CloudFormation has created, if the run takes the stack over.
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
-    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub existing: IndexMap<String, String>,
     /// The digest of the revision that the run [repeats](crate::run::planning::repeat), unless the stack comes from an app.
     pub repeated_revision: Option<Digest>,
-    /// Whether the stack is in the run only as a [follower](crate::run::planning::followers).
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub follows: bool,
-    /// Whether the app no longer has the stack: a mapping file moves its resources, or it is pruned. Its template is empty.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_former: bool,
-    /// The folder of the stage in the assembly. It is empty outside of stages.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub stage: String,
-    /// The ids of the resources that the metadata of the assembly excludes from moves.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub do_not_refactor: Vec<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub tenure: Tenure,
-}
-
-/// To which app a stack belongs, and how long it stays.
-#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct Tenure {
-    pub app: Option<AppMembership>,
-    /// The alarms to watch from now on. Without them, those on record stay.
-    pub rollback_triggers: Option<RollbackTriggers>,
-    /// What the input says about the expiry, and the time from which that counts.
-    pub expiry: Option<(Expiry, i64)>,
-    /// Whether the stack is a former one that goes with all that it has.
-    pub is_pruned: bool,
     /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
     pub expected_revision: Option<String>,
+    pub app: Option<AppMembership>,
+    /// The folder of the stage in the assembly. It is empty outside of stages.
+    pub stage: String,
+    /// Only in a dry run: the name of the stage, if the input names nothing in it.
+    pub unnamed_stage: Option<String>,
+    /// The ids of the resources that the metadata of the assembly excludes from moves.
+    pub do_not_refactor: Vec<String>,
+    /// The alarms to watch from now on. Without them, those on record stay.
+    pub new_triggers: Option<RollbackTriggers>,
+    /// What the input says about the expiry, and the time from which that counts.
+    pub expiry: Option<(Expiry, i64)>,
 }
 
 /// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.
@@ -242,15 +225,48 @@ impl RunConfig {
         stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
     }
 
-    /// Returns the ids of the stacks that depend on any of these, directly or through others.
-    pub fn dependents_of(&self, ids: &BTreeSet<String>) -> BTreeSet<String> {
-        let mut found = BTreeSet::new();
+    /// Returns what the run is for.
+    pub fn action(&self) -> Action {
+        match &self.task {
+            Task::Deploy(task) if task.requests.only_forgets => Action::Forget,
+            Task::Deploy(task) => match task.occasion {
+                Occasion::Deploy | Occasion::Follow => Action::Deploy,
+                Occasion::Adopt => Action::Adopt,
+                Occasion::Redeploy => Action::Redeploy,
+                Occasion::Rollback => Action::Rollback,
+            },
+            Task::Destroy(task) if task.retain_all => Action::Forget,
+            Task::Destroy(task) if task.conditions.only_if_expired => Action::Expire,
+            Task::Destroy(_) => Action::Destroy,
+        }
+    }
+
+    /// Whether cdkd has started the run by itself, so that nobody has seen its plan.
+    pub fn is_unattended(&self) -> bool {
+        match &self.task {
+            Task::Deploy(task) => task.guards.is_after_alarm,
+            Task::Destroy(task) => task.conditions.only_if_expired,
+        }
+    }
+
+    pub const fn claims(&self) -> &Claims {
+        match &self.task {
+            Task::Deploy(task) => &task.claims,
+            Task::Destroy(task) => &task.claims,
+        }
+    }
+
+    /// Returns the edges by which the stacks of the run wait for each other.
+    pub fn order(&self) -> Vec<Edge> {
+        let keys: BTreeMap<String, RecordKey> =
+            self.stacks().into_iter().map(|key| (order::id(&key), key)).collect();
+        let mut edges = Vec::new();
         for stack in self.levels.iter().flatten() {
-            if stack.needs.iter().any(|need| ids.contains(need) || found.contains(need)) {
-                found.insert(format!("{}/{}", stack.stack, stack.region));
+            for producer in stack.needs.iter().filter_map(|need| keys.get(need)) {
+                edges.push(Edge { kind: EdgeKind::Order, consumer: stack.key(), producer: producer.clone() });
             }
         }
-        found
+        edges
     }
 
     /// Returns the lookups with which a stack is evaluated before the run is carried out. An earlier stack of the run may
@@ -295,6 +311,33 @@ impl DestroyTask {
 }
 
 impl DeployTask {
+    /// Returns what a dry run has noted while it read the assembly, and what a deploy fails with at that point.
+    pub fn refusals_as_errors(&self) -> Vec<Error> {
+        self.refusals.iter().map(Cause::to_error).collect()
+    }
+
+    /// Whether the run needs the step `prepare` even if it has a single stack, because later steps depend on what that decides.
+    pub fn needs_preparing(&self) -> bool {
+        self.guards != Guards::default()
+            || self.requests != ResourceRequests::default()
+            || self.retires()
+            || self.stacks.iter().any(|stack| stack.expected_revision.is_some())
+    }
+
+    /// Returns those edges of the run's order that lead from a stack which leaves to one which may get its resources. The first has to
+    /// let go of them before the second may delete any.
+    pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
+        let leaves = |key: &RecordKey| self.stack(key).is_ok_and(|stack| stack.reason.leaves());
+        let has_moves = self.requests.moves != MoveResources::default();
+        order.retain(|edge| has_moves && leaves(&edge.consumer));
+        order
+    }
+
+    /// Whether exports in use are retired, if the templates no longer have them.
+    pub fn retires(&self) -> bool {
+        self.options.on_export_removal == OnExportRemoval::Retire
+    }
+
     /// Returns the settings of one of the stacks.
     ///
     /// # Errors
@@ -306,20 +349,53 @@ impl DeployTask {
 }
 
 impl StackConfig {
+    /// Creates the settings of a chosen stack that has none.
+    pub fn new(key: &RecordKey) -> Self {
+        Self {
+            stack: key.stack.clone(),
+            region: key.region.clone(),
+            reason: StackReason::Chosen,
+            parameters: GivenParameters::default(),
+            tags: Map::new(),
+            termination_protection: false,
+            notification_arns: Vec::new(),
+            role: None,
+            templates: Templates::default(),
+            depends_on: BTreeSet::new(),
+            adopted: None,
+            existing: IndexMap::new(),
+            repeated_revision: None,
+            expected_revision: None,
+            app: None,
+            stage: String::new(),
+            unnamed_stage: None,
+            do_not_refactor: Vec::new(),
+            new_triggers: None,
+            expiry: None,
+        }
+    }
+
+    pub fn key(&self) -> RecordKey {
+        RecordKey::new(self.stack.clone(), self.region.clone())
+    }
+
+    /// Returns the settings that decide the plan of the stack. Saved plans have a digest of exactly this form.
+    pub fn planned_part(&self) -> Value {
+        let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
+        // A stack expires some time after its deploy, not after its plan.
+        serde_json::json!(Self { reason, expiry: None, depends_on: BTreeSet::new(), ..self.clone() })
+    }
+
     /// Returns the alarms that the stack has after the deploy.
     pub fn rollback_triggers(&self, record: &Record) -> Option<RollbackTriggers> {
-        let given = self
-            .tenure
-            .rollback_triggers
-            .clone()
-            .or_else(|| self.adopted.as_ref()?.rollback_triggers.clone());
+        let given = self.new_triggers.clone().or_else(|| self.adopted.as_ref()?.rollback_triggers.clone());
         given.or_else(|| record.deploy()?.rollback_triggers)?.if_any()
     }
 
     /// Returns when the stack expires after the deploy. One that begins with resources from elsewhere does not count as new.
     pub fn expires_at(&self, record: &Record) -> Option<i64> {
         let before = record.deploy().and_then(|deploy| deploy.expires_at);
-        let Some((expiry, now)) = self.tenure.expiry else { return before };
+        let Some((expiry, now)) = self.expiry else { return before };
         let takes_over =
             self.adopted.is_some() || !self.existing.is_empty() || record.arrivals().next().is_some();
         expiry.applied(before, record.is_new() && !takes_over, now)
@@ -393,6 +469,49 @@ mod tests {
         without["task"]["deploy"].as_object_mut().unwrap().shift_remove("rollback");
         let error = read_own::<RunConfig>("k", without.to_string().as_bytes(), &run).unwrap_err();
         assert!(error.message().contains("missing field `rollback`"), "{error}");
+    }
+
+    #[test]
+    fn the_stored_form_keeps_every_reason_and_guard() {
+        let stack = |name: &str, more: Value| {
+            let mut stack = json!({
+                "stack": name, "region": "us-east-1", "parameters": {"run": {}, "manifest": {}}, "tags": {},
+                "terminationProtection": false, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0},
+            });
+            stack.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            stack
+        };
+        let stored = json!({
+            "rollback": true, "fail": false, "cfnFallback": true, "onExportChange": "warn", "wait": "usable", "serviceCalls": true,
+            "lockWaitSeconds": 0, "supersede": false, "onExportRemoval": "retire", "requireApproval": "broadening",
+            "review": {
+                "requireApproval": "broadening", "refusesDataLoss": true, "retires": true, "onlyForgets": false,
+                "allowDataLoss": ["Db"], "recreate": ["Jobs"], "moves": MoveResources::default(), "approved": {}, "toSave": null,
+                "refusals": [], "unnamedStages": {"Web/us-east-1": "Dev"}, "isAfterAlarm": true, "expectsRevisions": true,
+            },
+            "stacks": [
+                stack("Web", json!({"tenure": {"app": {"name": "shop"}, "expiry": ["never", 5]}})),
+                stack("Jobs", json!({"follows": true})),
+                stack("Old", json!({"isFormer": true})),
+                stack("Gone", json!({"isFormer": true, "tenure": {"isPruned": true, "expectedRevision": "ab"}})),
+                stack("Net", json!({"adopted": {"stackId": "arn", "resources": {}}})),
+                stack("Base", json!({"isDependency": true, "dependsOn": [{"stack": "Net", "region": "us-east-1"}]})),
+            ],
+        });
+        let task: DeployTask = serde_json::from_slice(stored.to_string().as_bytes()).unwrap();
+        let reasons: Vec<_> = task.stacks.iter().map(|stack| stack.reason).collect();
+        let expected = {
+            use StackReason::*;
+            [Chosen, Follower, MoveSource, Leaving, Adopted, Dependency]
+        };
+        assert_eq!(reasons, expected);
+        assert!(task.guards.data.refuses_loss && task.guards.approved.is_some() && task.needs_preparing());
+        assert_eq!(json!(task), stored);
+
+        // A saved plan has the digest of these forms.
+        assert_eq!(task.stacks[0].planned_part(), stack("Web", json!({"tenure": {"app": {"name": "shop"}}})));
+        assert_eq!(task.stacks[3].planned_part(), stored["stacks"][3]);
+        assert_eq!(task.stacks[5].planned_part(), stack("Base", json!({})));
     }
 
     #[test]

@@ -1,0 +1,57 @@
+//! What the run has to know of the stacks that do not come from an uploaded app.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::assets::table::AssetRedirections;
+use cdkd_core::digest::Digest;
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::edges::{Edge, EdgeKind};
+use cdkd_core::references::imports::Reads;
+use cdkd_core::revision::Revision;
+use cdkd_core::run::plan::StackReason;
+use cdkd_core::state::{AppMembership, Record};
+use serde_json::{Map, Value};
+
+pub(crate) type Members = BTreeMap<RecordKey, Member>;
+
+/// A stack that is deployed from a revision, or that leaves.
+pub(crate) struct Member {
+    pub reason: StackReason,
+    /// The app in which it stays.
+    pub app: Option<AppMembership>,
+    pub depends_on: BTreeSet<RecordKey>,
+    pub assets: AssetRedirections,
+    /// The digest of its revision, if the run repeats the one that is deployed.
+    pub repeated_revision: Option<Digest>,
+    /// The revision that its record has named, if no other run may deploy it before this one.
+    pub expected_revision: Option<String>,
+    /// In a rollback, the values of the parameters.
+    pub restored_parameters: Option<Map<String, Value>>,
+}
+
+impl Member {
+    /// Creates a member that keeps the app and the dependencies which it has on record.
+    pub fn new(reason: StackReason, key: &RecordKey, record: &Record) -> Self {
+        let edges = Edge::of(key, &Reads::of(record).unwrap_or_default());
+        let dependencies = edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order);
+        Self {
+            reason,
+            app: record.deploy().and_then(|deploy| deploy.app),
+            depends_on: dependencies.map(|edge| edge.producer).collect(),
+            assets: AssetRedirections::default(),
+            repeated_revision: None,
+            expected_revision: None,
+            restored_parameters: None,
+        }
+    }
+
+    /// Creates a member that is deployed again as it is.
+    pub fn repeating(key: &RecordKey, record: &Record, revision: &Revision) -> Self {
+        Self {
+            app: revision.app.clone(),
+            assets: revision.assets.clone(),
+            repeated_revision: Some(revision.clone().encode().digest),
+            ..Self::new(StackReason::Chosen, key, record)
+        }
+    }
+}

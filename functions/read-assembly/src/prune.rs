@@ -1,0 +1,39 @@
+//! Adds the stacks that a deploy [prunes](cdkd_core::run::planning::pruning).
+
+use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
+use cdkd_core::Result;
+use cdkd_core::assembly::Selection;
+use cdkd_core::assembly::input::DeployInput;
+use cdkd_core::references::edges::Extract;
+use cdkd_core::run::plan::StackReason;
+use cdkd_core::run::planning::pruning::Pruning;
+
+use crate::leaving::{self, LeavingStack};
+use crate::members::Members;
+
+/// Says which stacks have left the app, and adds those that are pruned.
+pub(crate) async fn add(
+    invocation: &Invocation,
+    selection: &mut Selection,
+    input: &DeployInput,
+    members: &mut Members,
+) -> Result<()> {
+    let Some(name) = input.app_name.as_ref().filter(|_| input.prune || input.options.dry_run) else {
+        return Ok(());
+    };
+    let regions = View::new(invocation).all_extracts().await?;
+    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let move_sources = members.keys().cloned().collect();
+    let pruning = Pruning::new(name, input.prune, selection, &move_sources);
+    let mut notices = Vec::new();
+    let mut pruned = Vec::new();
+    for key in pruning.candidates(&records) {
+        let Some(record) = invocation.state.records().tree(key, &[]).await?.merged() else { continue };
+        let Some(decision) = pruning.decide(key, &record) else { continue };
+        notices.push(decision.notice);
+        pruned.extend(decision.destroyed_after.map(|after| LeavingStack { key: key.clone(), record, after }));
+    }
+    selection.notices.extend(notices);
+    leaving::add(invocation, selection, members, StackReason::Leaving, pruned)
+}

@@ -1,0 +1,105 @@
+//! Fetches what the core has to know about the account to [judge](cdkd_core::run::plan::judge) a plan.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use cdkd_aws::clients::{alarms, reviewer};
+use cdkd_aws::references::View;
+use cdkd_aws::store::estate::RegionReferences;
+use cdkd_aws::{Invocation, settings};
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::scan::Scan;
+use cdkd_core::run::plan::{RunPlan, Surroundings, Timing, Verdict, judge};
+use cdkd_core::run::steps::rules::review_request;
+use cdkd_core::run::steps::watch::Trouble;
+use cdkd_core::state::Record;
+use cdkd_core::state::lock::Lock;
+use cdkd_core::{Error, Kind, Result};
+
+use crate::read;
+
+/// The answers to the questions of a plan.
+#[derive(Default)]
+pub(crate) struct Survey<'v> {
+    regions: Vec<Rc<RegionReferences>>,
+    locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
+    importers: BTreeMap<RecordKey, Result<Scan>>,
+    partners: BTreeMap<RecordKey, Record>,
+    alarm: Option<Result<Trouble>>,
+}
+
+/// Returns all that speaks against a plan.
+pub(crate) async fn verdict(
+    invocation: &Invocation,
+    view: &View<'_>,
+    plan: &RunPlan<'_>,
+    timing: Timing,
+) -> Result<Verdict> {
+    let survey = Box::pin(Survey::take(invocation, view, plan, timing)).await?;
+    Ok(Box::pin(survey.judge(invocation, plan)).await)
+}
+
+impl<'v> Survey<'v> {
+    pub async fn take(
+        invocation: &Invocation,
+        view: &'v View<'_>,
+        plan: &RunPlan<'_>,
+        timing: Timing,
+    ) -> Result<Self> {
+        let questions = plan.questions(timing);
+        let mut survey = Self::default();
+        if questions.locks {
+            survey.locks = view.locks().await?;
+        }
+        if questions.all_records {
+            survey.regions = view.all_extracts().await?;
+        } else {
+            for region in &questions.regions {
+                survey.regions.push(view.extracts_of(region).await?);
+            }
+        }
+        for (key, exports) in questions.proxied {
+            let importers = lasting(invocation.cloudformation.importers(&key, exports).await)?;
+            survey.importers.insert(key, importers);
+        }
+        for key in questions.partners {
+            let found = read::records_with(invocation, &key, Vec::new()).await?;
+            survey.partners.extend(found.root.map(|record| (key, record)));
+        }
+        if let Some(triggers) = &plan.guards.triggers {
+            survey.alarm = lasting(alarms::trouble(invocation, triggers, None).await)?.transpose();
+        }
+        Ok(survey)
+    }
+
+    pub fn surroundings(&self) -> Surroundings<'_> {
+        Surroundings {
+            records: self.regions.iter().flat_map(|region| region.iter()).collect(),
+            locks: self.locks.clone(),
+            importers: self.importers.clone(),
+            partners: self.partners.clone(),
+            alarm: self.alarm.clone(),
+            review: None,
+            now: settings::now(),
+        }
+    }
+
+    /// Judges the plan, with the response of the review function if that has a say.
+    pub async fn judge(&self, invocation: &Invocation, plan: &RunPlan<'_>) -> Verdict {
+        let mut around = self.surroundings();
+        let verdict = judge(plan, &around);
+        let Some(function) = &verdict.reviewer else { return verdict };
+        let config = plan.config;
+        let event = review_request(&config.run, config.action(), config.claims(), &plan.views(&around));
+        around.review = Some(reviewer::ask(invocation, function, &event).await);
+        judge(plan, &around)
+    }
+}
+
+/// Fails with an error that may pass, so that the step is tried again. Any other is an answer, which the verdict reports.
+fn lasting<T>(answer: Result<T>) -> Result<Result<T>> {
+    match answer {
+        Err(error) if error.kind() == Kind::Retryable => Err(error),
+        answer => Ok(answer),
+    }
+}

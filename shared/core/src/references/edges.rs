@@ -1,0 +1,160 @@
+//! Every way in which a stack depends on another one is an edge. Order, plans, following and expiry all go by these.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::export_state::lock_of;
+use super::extract::RecordReferences;
+use super::imports::Reads;
+use crate::error::{Error, Result};
+use crate::name::RecordKey;
+
+/// What a record says about references, or why it cannot be read.
+pub type Extract<'r> = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>);
+
+/// The kinds of edges, the strongest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum EdgeKind {
+    /// `Fn::ImportValue`
+    Import,
+    /// `Fn::GetStackOutput`
+    Read,
+    /// `addDependency`, or another order that passes no value.
+    Order,
+}
+
+/// A dependency between two stacks. A nested stack counts as its root.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Edge {
+    pub kind: EdgeKind,
+    pub consumer: RecordKey,
+    pub producer: RecordKey,
+}
+
+impl Edge {
+    /// Returns the edges from a record to other stacks.
+    pub fn of(key: &RecordKey, reads: &Reads) -> BTreeSet<Self> {
+        let imports = reads.imports.iter().map(|it| (EdgeKind::Import, &it.source_stack, &it.source_region));
+        let outputs =
+            reads.output_reads.iter().map(|it| (EdgeKind::Read, &it.source_stack, &it.source_region));
+        let others = reads.depends_on.iter().map(|it| (EdgeKind::Order, &it.source_stack, &it.source_region));
+        let consumer = lock_of(key);
+        let mut edges = BTreeSet::new();
+        for (kind, stack, region) in imports.chain(outputs).chain(others) {
+            // Another tool may have hidden a name that has a secret in it.
+            let Ok(source) = RecordKey::parse(stack, region) else { continue };
+            let producer = lock_of(&source);
+            if producer != consumer {
+                edges.insert(Self { kind, consumer: consumer.clone(), producer });
+            }
+        }
+        edges
+    }
+}
+
+/// Returns what those of the records read that can be read themselves.
+pub fn readable<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = (&'r RecordKey, &'r Reads)> {
+    records.iter().filter_map(|(key, record)| Some((*key, record.ok()?.reads.as_ref().ok()?)))
+}
+
+/// The edges between some stacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Edges {
+    by_producer: BTreeMap<RecordKey, BTreeSet<Edge>>,
+}
+
+impl FromIterator<Edge> for Edges {
+    fn from_iter<I: IntoIterator<Item = Edge>>(edges: I) -> Self {
+        let mut by_producer = BTreeMap::<RecordKey, BTreeSet<Edge>>::new();
+        for edge in edges {
+            by_producer.entry(edge.producer.clone()).or_default().insert(edge);
+        }
+        Self { by_producer }
+    }
+}
+
+impl Edges {
+    pub fn on_record(records: &[Extract<'_>]) -> Self {
+        readable(records).flat_map(|(key, reads)| Edge::of(key, reads)).collect()
+    }
+
+    /// Returns the edges that lead to a stack.
+    pub fn to<'e>(&'e self, producer: &RecordKey) -> impl Iterator<Item = &'e Edge> + use<'e> {
+        self.by_producer.get(producer).into_iter().flatten()
+    }
+
+    /// Returns the stacks that depend on one of these, directly or through others.
+    pub fn dependents<'k>(&self, stacks: impl IntoIterator<Item = &'k RecordKey>) -> BTreeSet<RecordKey> {
+        let mut to_visit: Vec<&Edge> = stacks.into_iter().flat_map(|stack| self.to(stack)).collect();
+        let mut found = BTreeSet::new();
+        while let Some(edge) = to_visit.pop() {
+            if found.insert(edge.consumer.clone()) {
+                to_visit.extend(self.to(&edge.consumer));
+            }
+        }
+        found
+    }
+
+    /// Returns the edges over which a value of a stack may have come without the protection of imports: the reads on its way, and
+    /// the imports after a read.
+    pub fn unprotected(&self, origin: &RecordKey) -> BTreeSet<&Edge> {
+        let mut to_visit = vec![(origin, false)];
+        let mut visited = BTreeSet::new();
+        let mut found = BTreeSet::new();
+        while let Some((stack, is_after_read)) = to_visit.pop() {
+            if !visited.insert((stack, is_after_read)) {
+                continue;
+            }
+            for edge in self.to(stack).filter(|edge| edge.kind != EdgeKind::Order) {
+                if edge.consumer == *origin {
+                    continue;
+                }
+                let is_unprotected = is_after_read || edge.kind == EdgeKind::Read;
+                if is_unprotected {
+                    found.insert(edge);
+                }
+                to_visit.push((&edge.consumer, is_unprotected));
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn key(stack: &str) -> RecordKey {
+        RecordKey::parse(stack, "us-east-1").unwrap()
+    }
+
+    /// Reads edges such as `B imports A, C reads B, D follows C`.
+    pub(crate) fn edges(text: &str) -> Edges {
+        let edge = |text: &str| {
+            let [consumer, verb, producer] = text.split_whitespace().collect::<Vec<_>>()[..] else {
+                panic!("`{text}` is no edge")
+            };
+            let kind = match verb {
+                "imports" => EdgeKind::Import,
+                "reads" => EdgeKind::Read,
+                _ => EdgeKind::Order,
+            };
+            Edge { kind, consumer: key(consumer), producer: key(producer) }
+        };
+        text.split(',').filter(|edge| !edge.is_empty()).map(edge).collect()
+    }
+
+    #[test]
+    fn every_kind_of_edge_makes_a_dependent() {
+        let edges = edges("B imports A, C reads B, D follows C, A reads D, F reads E");
+        assert_eq!(edges.dependents([&key("B")]), ["A", "B", "C", "D"].map(key).into());
+        assert_eq!(edges.dependents([&key("F")]), BTreeSet::new());
+    }
+
+    #[test]
+    fn g13_a_value_is_unprotected_from_the_first_read_on() {
+        let edges = edges("B imports A, C reads B, D imports C, E follows C, F reads E, A reads D");
+        let consumers: BTreeSet<_> =
+            edges.unprotected(&key("A")).into_iter().map(|edge| edge.consumer.clone()).collect();
+        assert_eq!(consumers, ["C", "D"].map(key).into());
+    }
+}

@@ -1,0 +1,125 @@
+//! Keeps on a reader's record which values of outputs its resources may have.
+//!
+//! A value enters before its first use, and leaves when all resources of the template have the next one.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::extract::digest;
+use super::imports::Reads;
+use crate::state::{CURRENT_VERSION, OutputRead, ReadValues, Record};
+
+/// Stands for a value that was read by a release or a tool that does not note values.
+const UNKNOWN: &str = "unknown";
+
+/// How the values that a reader has compare with a value of the output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Match {
+    /// The reader has no other value.
+    Same,
+    Other,
+    /// Its record does not say.
+    Unknown,
+}
+
+impl Reads {
+    /// Compares the values of a read with a value of the output, or with its absence.
+    pub fn compare(&self, read: &OutputRead, value: Option<&Value>) -> Match {
+        let Some(held) = self.read_values.get(&read.id()) else { return Match::Unknown };
+        let current = value.map(digest);
+        if held.iter().any(|one| one != UNKNOWN && Some(one) != current.as_ref()) {
+            Match::Other
+        } else if held.contains(UNKNOWN) {
+            Match::Unknown
+        } else {
+            Match::Same
+        }
+    }
+}
+
+pub(super) fn of(record: &Record) -> ReadValues {
+    // Other tools change what the stack reads, and keep this field.
+    if record.version() > CURRENT_VERSION { ReadValues::new() } else { record.read_values() }
+}
+
+/// Returns the values that a stack has together with those of a deploy, before its reads are on record. Once the deploy is applied,
+/// the earlier ones are gone.
+pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
+    let mut before = of(record);
+    let mut after = now.read_values.clone();
+    for read in record.reads::<OutputRead>().unwrap_or_default() {
+        let values = after.entry(read.id()).or_default();
+        if !is_applied {
+            values.extend(before.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into()));
+        }
+    }
+    after
+}
+
+/// Stores the values, after the reads are on record.
+pub(super) fn set(record: &mut Record, mut values: ReadValues) {
+    let reads = record.reads::<OutputRead>().unwrap_or_default();
+    let listed: BTreeSet<String> = reads.iter().map(OutputRead::id).collect();
+    values.retain(|id, _| listed.contains(id));
+    record.set_read_values(values);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::name::RecordKey;
+    use crate::references::imports::{Save, record_imports};
+
+    fn read() -> OutputRead {
+        OutputRead {
+            source_stack: "Store".into(),
+            source_region: "us-east-1".into(),
+            output_name: "Table".into(),
+        }
+    }
+
+    fn reading(value: &str) -> Reads {
+        Reads {
+            output_reads: [read()].into(),
+            read_values: [(read().id(), [digest(&json!(value))].into())].into(),
+            ..Reads::default()
+        }
+    }
+
+    fn compared(record: &Record, value: &str) -> Match {
+        Reads::of(record).unwrap().compare(&read(), Some(&json!(value)))
+    }
+
+    #[test]
+    fn g13_a_reader_has_both_values_until_its_deploy_is_applied() {
+        let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
+        record_imports(&mut record, &reading("old"), Save::Success { wanted: &BTreeSet::new() });
+        let before = Reads::of(&record).unwrap();
+        assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Same, Match::Other]);
+
+        record_imports(&mut record, &reading("new"), Save::Midway);
+        assert_eq!([compared(&record, "old"), compared(&record, "new")], [Match::Other; 2]);
+
+        let mut rolled_back = record.clone();
+        record_imports(&mut rolled_back, &before, Save::RolledBack);
+        assert_eq!(compared(&rolled_back, "old"), Match::Same);
+
+        record_imports(&mut record, &reading("new"), Save::Applied { leftovers: &BTreeSet::new() });
+        assert_eq!(compared(&record, "new"), Match::Same);
+    }
+
+    #[test]
+    fn a_value_of_an_earlier_release_stays_unknown_until_a_deploy_is_applied() {
+        let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
+        let earlier = Reads { output_reads: [read()].into(), ..Reads::default() };
+        record_imports(&mut record, &earlier, Save::RolledBack);
+        assert_eq!(compared(&record, "new"), Match::Unknown);
+        record_imports(&mut record, &reading("new"), Save::Midway);
+        assert_eq!(compared(&record, "new"), Match::Unknown);
+        record_imports(&mut record, &reading("new"), Save::Applied { leftovers: &BTreeSet::new() });
+        assert_eq!(compared(&record, "new"), Match::Same);
+    }
+}

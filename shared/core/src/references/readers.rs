@@ -1,0 +1,232 @@
+//! Finds the stacks that read outputs with `Fn::GetStackOutput`, and those that still have an old value (rule G13).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::abridged;
+use super::edges::{Edge, EdgeKind, Edges, Extract, readable};
+use super::export_state::{Producer, lock_of};
+use super::extract::digest;
+use super::imports::Reads;
+use super::read_values::Match;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::state::OutputRead;
+use crate::state::lock::Lock;
+
+/// How many stacks a message names.
+const NAMED: usize = 20;
+
+/// The outputs that records have, by their keys. A stack without a record is left out.
+pub type Outputs = BTreeMap<RecordKey, Map<String, Value>>;
+
+/// A stack that reads an output.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Reader<'r> {
+    #[serde(flatten)]
+    pub key: &'r RecordKey,
+    pub output: &'r str,
+    /// The record that has the output. It may be that of a nested stack.
+    #[serde(skip)]
+    pub source: RecordKey,
+    #[serde(skip)]
+    read: &'r OutputRead,
+    #[serde(skip)]
+    reads: &'r Reads,
+}
+
+impl<'r> Reader<'r> {
+    /// Returns the reads of a record from other stacks.
+    pub fn all_of(key: &'r RecordKey, reads: &'r Reads) -> impl Iterator<Item = Self> {
+        reads.output_reads.iter().filter_map(move |read| {
+            let source = RecordKey::parse(&read.source_stack, &read.source_region).ok()?;
+            let reader = Self { key, output: &read.output_name, source, read, reads };
+            (lock_of(&reader.source) != lock_of(key)).then_some(reader)
+        })
+    }
+
+    /// Compares the values that the reader has with a value of the output, or with its absence.
+    pub fn compare(&self, value: Option<&Value>) -> Match {
+        self.reads.compare(self.read, value)
+    }
+
+    /// Returns the value that the output has.
+    pub fn value_in<'o>(&self, outputs: &'o Outputs) -> Option<&'o Value> {
+        outputs.get(&self.source)?.get(self.output)
+    }
+}
+
+/// Returns all reads of outputs. Records that cannot be read are passed over.
+pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
+    readable(records).flat_map(|(key, reads)| Reader::all_of(key, reads))
+}
+
+/// Returns the readers of a stack and of its nested stacks.
+pub fn of<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Reader<'r>> {
+    all(records).filter(|reader| lock_of(&reader.source) == *producer).collect()
+}
+
+/// Fails if a record cannot be read, because it may be that of a reader.
+///
+/// # Errors
+/// Returns `StrongReferenceScanIncomplete`.
+pub fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<()> {
+    for (key, record) in records {
+        if let Err(error) = record.and_then(|record| record.reads.as_ref()) {
+            return Err(super::scan::incomplete(producer, key, error.message()));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to read from a stack that a destroy has locked. An expiry looks for readers only after it has taken its lock (rule G14).
+///
+/// # Errors
+/// Returns `ProducerBeingDestroyedError`.
+pub fn check_source_lock(source: &RecordKey, lock: Option<&Lock>) -> Result<()> {
+    if lock.and_then(Lock::operation) == Some("destroy") { Err(source_goes(source)) } else { Ok(()) }
+}
+
+/// Refuses to read from a stack whose destroy has ended since its outputs were read, with or without success.
+///
+/// # Errors
+/// Returns `ProducerBeingDestroyedError`.
+pub fn recheck_source(source: &RecordKey, now: Producer<'_>) -> Result<()> {
+    match now {
+        Producer::Gone => Err(source_goes(source)),
+        Producer::Now(record) if record.is_being_destroyed() => Err(source_goes(source)),
+        Producer::Now(_) | Producer::NotModified => Ok(()),
+    }
+}
+
+fn source_goes(source: &RecordKey) -> Error {
+    let message = format!("the outputs of {source} cannot be read, because it is being destroyed");
+    Error::new(Code::ProducerBeingDestroyedError, message)
+        .hint("wait until the destroy has ended, and deploy that stack again if it is gone")
+}
+
+/// The stacks that may have got a value of a producer through a read.
+pub struct Downstream<'r> {
+    producer: &'r RecordKey,
+    records: &'r [Extract<'r>],
+    edges: BTreeSet<Edge>,
+}
+
+impl<'r> Downstream<'r> {
+    /// `counts` says which stacks have to have the current values.
+    pub fn new(
+        producer: &'r RecordKey,
+        records: &'r [Extract<'r>],
+        counts: impl Fn(&RecordKey) -> bool,
+    ) -> Self {
+        let all = Edges::on_record(records);
+        let edges = all.unprotected(producer).into_iter().filter(|edge| counts(&edge.consumer));
+        Self { producer, records, edges: edges.cloned().collect() }
+    }
+
+    fn has(&self, kind: EdgeKind, consumer: &RecordKey, source: &RecordKey) -> bool {
+        self.edges.contains(&Edge { kind, consumer: lock_of(consumer), producer: lock_of(source) })
+    }
+
+    fn readers(&self) -> impl Iterator<Item = Reader<'r>> {
+        all(self.records).filter(|reader| self.has(EdgeKind::Read, reader.key, &reader.source))
+    }
+
+    /// Returns the records whose outputs [`Self::check`] needs.
+    pub fn sources(&self) -> BTreeSet<RecordKey> {
+        self.readers().map(|reader| reader.source).collect()
+    }
+
+    /// Returns the stacks that have an earlier value of an export which passes on what was read.
+    fn outdated_importers(&self) -> BTreeSet<&'r RecordKey> {
+        let by_key: BTreeMap<_, _> = self.records.iter().copied().collect();
+        let mut found = BTreeSet::new();
+        for (key, reads) in readable(self.records) {
+            for import in &reads.imports {
+                let Ok(source) = RecordKey::parse(&import.source_stack, &import.source_region) else {
+                    continue;
+                };
+                if !self.has(EdgeKind::Import, key, &source) {
+                    continue;
+                }
+                let exporter = by_key.get(&source).and_then(|record| record.ok());
+                let current = exporter.and_then(|record| record.exports.get(&import.export_name)).map(digest);
+                let mut held = reads.holds.get(&import.export_name).into_iter().flatten();
+                if held.any(|held| held.value != current) {
+                    found.insert(key);
+                }
+            }
+        }
+        found
+    }
+
+    /// Refuses the deletes of the producer while one of the stacks may have an old value.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError`.
+    pub fn check(&self, outputs: &Outputs) -> Result<()> {
+        let mut outdated = self.outdated_importers();
+        for reader in self.readers() {
+            if reader.compare(reader.value_in(outputs)) != Match::Same {
+                outdated.insert(reader.key);
+            }
+        }
+        if outdated.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<String> = outdated.iter().map(ToString::to_string).collect();
+        let message = format!(
+            "{} keeps its old resources, because these stacks may still have old values of its outputs: {}",
+            self.producer,
+            abridged(&names, NAMED, ", ")
+        );
+        let hint = format!("deploy these stacks; the next deploy of {} deletes the resources", self.producer);
+        Err(Error::new(Code::StackHasActiveImportsError, message).hint(hint))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::references::edges::tests::key;
+    use crate::references::extract::RecordReferences;
+    use crate::state::Record;
+
+    /// Returns what a stack reads that has a value of the output `Name` of another one. Without a value, an earlier release has read it.
+    pub(crate) fn reading(source: &str, value: Option<&str>) -> Reads {
+        let read = OutputRead {
+            source_stack: source.into(),
+            source_region: "us-east-1".into(),
+            output_name: "Name".into(),
+        };
+        let values = value.map(|value| (read.id(), [digest(&json!(value))].into()));
+        Reads { output_reads: [read].into(), read_values: values.into_iter().collect(), ..Reads::default() }
+    }
+
+    pub(crate) fn extract(stack: &str, reads: Reads) -> (RecordKey, RecordReferences) {
+        (key(stack), RecordReferences { reads: Ok(reads), ..RecordReferences::of(&Record::new(&key(stack))) })
+    }
+
+    fn check(far: Option<&str>, counts: impl Fn(&RecordKey) -> bool) -> Result<()> {
+        let stored = [extract("Mid", reading("Store", Some("new"))), extract("Far", reading("Mid", far))];
+        let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
+        let store = key("Store");
+        let downstream = Downstream::new(&store, &records, counts);
+        let output = |source| (source, Map::from_iter([("Name".to_owned(), json!("new"))]));
+        downstream.check(&downstream.sources().into_iter().map(output).collect())
+    }
+
+    #[test]
+    fn g13_deletes_wait_for_a_stack_that_has_read_an_old_value_through_another() {
+        assert!(check(Some("new"), |_| true).is_ok());
+        for value in [Some("old"), None] {
+            let error = check(value, |_| true).unwrap_err();
+            assert!(error.message().ends_with("outputs: Far (us-east-1)"), "{error}");
+        }
+        assert!(check(Some("old"), |stack| *stack != key("Far")).is_ok());
+    }
+}

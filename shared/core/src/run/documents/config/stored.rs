@@ -1,0 +1,285 @@
+//! The form in which `run.json` has a deploy and its stacks. Runs of earlier releases and the digests in saved plans depend on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::{DeployTask, GivenParameters, ResourceRequests, StackConfig, Templates};
+use crate::assembly::description::AdoptedStack;
+use crate::assembly::input::Claims;
+use crate::digest::Digest;
+use crate::error::Cause;
+use crate::input::expiry::Expiry;
+use crate::input::moves::MoveResources;
+use crate::input::options::{Approval, Options, is_default};
+use crate::input::pending::PendingOutputs;
+use crate::input::triggers::RollbackTriggers;
+use crate::name::{RecordKey, Region, RoleArn, StackName};
+use crate::revision::history::Occasion;
+use crate::run::documents::saved_plan::{Basis, SavedPlan};
+use crate::run::plan::{ApprovedPlan, DataGuard, Guards, StackReason};
+use crate::run::queue::order::id;
+use crate::run::steps::rules::Rules;
+use crate::state::AppMembership;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct StoredTask {
+    #[serde(flatten, serialize_with = "with_required_options", deserialize_with = "required_options")]
+    options: Options,
+    #[serde(default, skip_serializing_if = "is_default")]
+    review: ReviewField,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pending_outputs: PendingOutputs,
+    #[serde(default, skip_serializing_if = "is_default")]
+    occasion: Occasion,
+    #[serde(default, skip_serializing_if = "is_default")]
+    claims: Claims,
+    stacks: Vec<StackConfig>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the stored form cannot change")]
+struct ReviewField {
+    require_approval: Approval,
+    refuses_data_loss: bool,
+    retires: bool,
+    only_forgets: bool,
+    allow_data_loss: Vec<String>,
+    recreate: Vec<String>,
+    moves: MoveResources,
+    approved: Option<BTreeMap<String, Basis>>,
+    to_save: Option<SavedPlan>,
+    refusals: Vec<Cause>,
+    unnamed_stages: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "is_default")]
+    rules: Rules,
+    #[serde(skip_serializing_if = "is_default")]
+    triggers: Option<RollbackTriggers>,
+    #[serde(skip_serializing_if = "is_default")]
+    is_after_alarm: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    expects_revisions: bool,
+}
+
+impl From<StoredTask> for DeployTask {
+    fn from(stored: StoredTask) -> Self {
+        let StoredTask { options, mut review, pending_outputs, occasion, claims, mut stacks } = stored;
+        for stack in &mut stacks {
+            stack.unnamed_stage = review.unnamed_stages.remove(&id(&stack.key()));
+        }
+        Self {
+            options,
+            guards: Guards {
+                approval: review.require_approval,
+                data: DataGuard { refuses_loss: review.refuses_data_loss, allowed: review.allow_data_loss },
+                approved: review.approved.map(ApprovedPlan::Deploy),
+                rules: review.rules,
+                triggers: review.triggers,
+                is_after_alarm: review.is_after_alarm,
+            },
+            requests: ResourceRequests {
+                recreate: review.recreate,
+                moves: review.moves,
+                only_forgets: review.only_forgets,
+            },
+            pending_outputs,
+            occasion,
+            claims,
+            stacks,
+            to_save: review.to_save,
+            refusals: review.refusals,
+        }
+    }
+}
+
+impl From<DeployTask> for StoredTask {
+    fn from(task: DeployTask) -> Self {
+        let retires = task.retires();
+        let DeployTask {
+            options,
+            guards,
+            requests,
+            pending_outputs,
+            occasion,
+            claims,
+            stacks,
+            to_save,
+            refusals,
+        } = task;
+        let unnamed_stage = |stack: &StackConfig| Some((id(&stack.key()), stack.unnamed_stage.clone()?));
+        let review = ReviewField {
+            require_approval: guards.approval,
+            refuses_data_loss: guards.data.refuses_loss,
+            retires,
+            only_forgets: requests.only_forgets,
+            allow_data_loss: guards.data.allowed,
+            recreate: requests.recreate,
+            moves: requests.moves,
+            approved: match guards.approved {
+                Some(ApprovedPlan::Deploy(bases)) => Some(bases),
+                Some(ApprovedPlan::Destroy(_)) | None => None,
+            },
+            to_save,
+            refusals,
+            unnamed_stages: stacks.iter().filter_map(unnamed_stage).collect(),
+            rules: guards.rules,
+            triggers: guards.triggers,
+            is_after_alarm: guards.is_after_alarm,
+            expects_revisions: stacks.iter().any(|stack| stack.expected_revision.is_some()),
+        };
+        Self { options, review, pending_outputs, occasion, claims, stacks }
+    }
+}
+
+/// Writes the options together with those that earlier releases require even if they have their defaults.
+fn with_required_options<S: serde::Serializer>(
+    options: &Options,
+    to: S,
+) -> std::result::Result<S::Ok, S::Error> {
+    let Options { rollback, fail, cfn_fallback, on_export_change, wait, service_calls, lock_timeout, .. } =
+        options;
+    let mut all = serde_json::json!({
+        "rollback": rollback, "fail": fail, "cfnFallback": cfn_fallback, "onExportChange": on_export_change, "wait": wait,
+        "serviceCalls": service_calls, "lockWaitSeconds": lock_timeout.lock_wait_seconds, "supersede": lock_timeout.supersede,
+    });
+    for (name, value) in serde_json::json!(options).as_object().into_iter().flatten() {
+        all[name] = value.clone();
+    }
+    all.serialize(to)
+}
+
+/// Reads the options. What decides whether a run may change or undo something is not guessed.
+fn required_options<'de, D: serde::Deserializer<'de>>(from: D) -> std::result::Result<Options, D::Error> {
+    let all = Map::deserialize(from)?;
+    let required = ["rollback", "fail", "cfnFallback", "onExportChange", "wait", "serviceCalls"];
+    match required.into_iter().find(|name| !all.contains_key(*name)) {
+        Some(name) => Err(serde::de::Error::missing_field(name)),
+        None => serde_json::from_value(all.into()).map_err(serde::de::Error::custom),
+    }
+}
+
+#[serde_with::apply(
+    Option => #[serde(default, skip_serializing_if = "Option::is_none")],
+)]
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the stored form cannot change")]
+pub(super) struct StoredStack {
+    stack: StackName,
+    region: Region,
+    parameters: GivenParameters,
+    tags: Map<String, Value>,
+    termination_protection: bool,
+    notification_arns: Vec<String>,
+    role: Option<RoleArn>,
+    templates: Templates,
+    adopted: Option<AdoptedStack>,
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    existing: IndexMap<String, String>,
+    repeated_revision: Option<Digest>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    follows: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_former: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_dependency: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    depends_on: BTreeSet<RecordKey>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    stage: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    do_not_refactor: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    tenure: TenureField,
+}
+
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TenureField {
+    app: Option<AppMembership>,
+    rollback_triggers: Option<RollbackTriggers>,
+    expiry: Option<(Expiry, i64)>,
+    is_pruned: bool,
+    expected_revision: Option<String>,
+}
+
+impl StoredStack {
+    const fn reason(&self) -> StackReason {
+        if self.tenure.is_pruned {
+            StackReason::Leaving
+        } else if self.is_former {
+            StackReason::MoveSource
+        } else if self.follows {
+            StackReason::Follower
+        } else if self.adopted.is_some() {
+            StackReason::Adopted
+        } else if self.is_dependency {
+            StackReason::Dependency
+        } else {
+            StackReason::Chosen
+        }
+    }
+}
+
+impl From<StoredStack> for StackConfig {
+    fn from(stored: StoredStack) -> Self {
+        Self {
+            reason: stored.reason(),
+            stack: stored.stack,
+            region: stored.region,
+            parameters: stored.parameters,
+            tags: stored.tags,
+            termination_protection: stored.termination_protection,
+            notification_arns: stored.notification_arns,
+            role: stored.role,
+            templates: stored.templates,
+            depends_on: stored.depends_on,
+            adopted: stored.adopted,
+            existing: stored.existing,
+            repeated_revision: stored.repeated_revision,
+            expected_revision: stored.tenure.expected_revision,
+            app: stored.tenure.app,
+            stage: stored.stage,
+            unnamed_stage: None,
+            do_not_refactor: stored.do_not_refactor,
+            new_triggers: stored.tenure.rollback_triggers,
+            expiry: stored.tenure.expiry,
+        }
+    }
+}
+
+impl From<StackConfig> for StoredStack {
+    fn from(config: StackConfig) -> Self {
+        Self {
+            stack: config.stack,
+            region: config.region,
+            parameters: config.parameters,
+            tags: config.tags,
+            termination_protection: config.termination_protection,
+            notification_arns: config.notification_arns,
+            role: config.role,
+            templates: config.templates,
+            adopted: config.adopted,
+            existing: config.existing,
+            repeated_revision: config.repeated_revision,
+            follows: config.reason == StackReason::Follower,
+            is_former: config.reason.leaves(),
+            is_dependency: config.reason == StackReason::Dependency,
+            depends_on: config.depends_on,
+            stage: config.stage,
+            do_not_refactor: config.do_not_refactor,
+            tenure: TenureField {
+                app: config.app,
+                rollback_triggers: config.new_triggers,
+                expiry: config.expiry,
+                is_pruned: config.reason == StackReason::Leaving,
+                expected_revision: config.expected_revision,
+            },
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! A stack is planned again when its turn comes, with the values that earlier stacks have produced. These checks keep it within
+//! what the plan of the run has shown (rule P34).
+
+use std::collections::BTreeMap;
+
+use indexmap::IndexSet;
+use serde::{Deserialize, Serialize};
+
+use super::{Guards, StackPlan};
+use crate::digest::Digest;
+use crate::error::{Error, Result, TemplateLocation};
+use crate::input::options::Approval;
+use crate::plan::losses::{is_left_to_aws, loses_data};
+use crate::plan::{Operation, Phase, Plan, Step, rights};
+use crate::run::documents::saved_plan::outdated;
+use crate::state::Record;
+use crate::template::LookupResults;
+
+/// The most that the plan of a stack may do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Bound {
+    /// Whether resources without data may be removed freely.
+    only_data: bool,
+    /// The ids of the steps that may remove a resource.
+    steps: Vec<String>,
+    /// The ids of the steps that may lose data.
+    losses: Vec<String>,
+    /// What else was approved, unless the stack may create and update freely.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    changes: Option<ApprovedChanges>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct ApprovedChanges {
+    /// The operations before the clean-up, by the ids of the resources.
+    operations: BTreeMap<String, Operation>,
+    /// The values with which they were planned.
+    lookups: LookupResults,
+}
+
+impl Bound {
+    /// Returns the bound that follows from a plan which has passed the guards.
+    pub(super) fn of(guards: &Guards, plan: &Plan) -> Option<Self> {
+        let binds_every_step = guards.binds_every_step(&plan.key);
+        let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
+        if !binds_removals && !guards.guards_data(&plan.key) {
+            return None;
+        }
+        let ids = |counts: fn(&Step) -> bool| {
+            plan.steps().filter(|step| counts(step)).map(|step| step.id.clone()).collect()
+        };
+        let changes = binds_every_step.then(|| ApprovedChanges {
+            operations: plan.applies.iter().map(|step| (step.id.clone(), step.operation)).collect(),
+            lookups: plan.lookups.clone(),
+        });
+        Some(Self { only_data: !binds_removals, steps: ids(Step::removes), losses: ids(loses_data), changes })
+    }
+
+    /// Refuses a plan that does more. An update that may lose data, which only AWS can tell, is tried and must not replace.
+    ///
+    /// # Errors
+    /// Returns `PlanOutdated`.
+    pub fn enforce(&self, plan: &mut Plan) -> Result<()> {
+        for step in &mut plan.applies {
+            step.refuses_replacement |= self.loses_more(step) && is_left_to_aws(step);
+        }
+        let excess = |step: &Step| Some(exceeded(plan, &step.logical_id, self.excess(step)?));
+        Error::all(plan.steps().filter_map(excess).collect())?;
+        let has_other_values =
+            self.changes.as_ref().is_some_and(|changes| plan.lookups.have_changed_since(&changes.lookups));
+        if has_other_values && (plan.has_steps() || plan.publishes) {
+            return Err(outdated(&format!(
+                "{}: an SSM parameter that it uses has another value by now",
+                plan.key
+            )));
+        }
+        Ok(())
+    }
+
+    fn loses_more(&self, step: &Step) -> bool {
+        loses_data(step) && !self.losses.contains(&step.id)
+    }
+
+    /// Says what a step does that was not approved.
+    fn excess(&self, step: &Step) -> Option<&'static str> {
+        if self.loses_more(step) || !self.only_data && step.removes() && !self.steps.contains(&step.id) {
+            return Some(if step.phase == Phase::Apply { "may be replaced" } else { "leaves the stack" });
+        }
+        let changes = self.changes.as_ref().filter(|_| step.phase == Phase::Apply)?;
+        match (changes.operations.get(&step.id), step.operation) {
+            // A check changes its resource only if another step does.
+            (_, Operation::Check) => None,
+            (Some(Operation::Create), Operation::Create) | (Some(Operation::Adopt), Operation::Adopt) => None,
+            (_, Operation::Create) => Some("is created"),
+            (_, Operation::Adopt) => Some("is taken over"),
+            (None, _) | (Some(Operation::Note), Operation::Update) => Some("changes"),
+            (Some(_), _) => None,
+        }
+    }
+}
+
+/// The permissions that the plan of a stack may widen. The plan of a run treats what a stack imports as unknown if it may change. It cannot do
+/// so for SSM parameters, which any earlier stack or handler of the run may write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReviewedPermissions {
+    lookups: LookupResults,
+    widened: Vec<Digest>,
+}
+
+impl ReviewedPermissions {
+    /// Returns the permissions of a plan which has passed the guards, if wider ones need an approval.
+    pub(super) fn of(guards: &Guards, stack: &StackPlan) -> Option<Self> {
+        let plan = stack.plan();
+        if guards.approval != Approval::Broadening || plan.lookups == LookupResults::default() {
+            return None;
+        }
+        let widened = widened(plan, stack.record()).map(|(_, digest)| digest).collect();
+        Some(Self { lookups: plan.lookups.clone(), widened })
+    }
+
+    /// Refuses a plan that widens other permissions because a parameter has changed.
+    pub fn check(&self, plan: &Plan, record: &Record) -> Result<()> {
+        if !plan.lookups.have_changed_since(&self.lookups) {
+            return Ok(());
+        }
+        let new = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
+        let ids: IndexSet<String> = new.map(|(id, _)| id).collect();
+        Error::all(ids.iter().map(|id| exceeded(plan, id, "widens permissions")).collect())
+    }
+}
+
+/// Returns the id of the resource and a digest for each permission that a plan widens.
+fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (String, Digest)> {
+    let entries = rights::widened(plan, &rights::denying(record).collect(), &BTreeMap::new());
+    entries
+        .into_iter()
+        .map(|right| (right.id.clone(), Digest::of(serde_json::json!(right).to_string().as_bytes())))
+}
+
+fn exceeded(plan: &Plan, logical_id: &str, how: &str) -> Error {
+    outdated(&format!("with the values that are known by now, `{logical_id}` {how}"))
+        .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(logical_id))
+}

@@ -1,0 +1,110 @@
+//! Decides which losses of data a run refuses (rule P34).
+
+use indexmap::IndexSet;
+
+use super::names::Names;
+use super::{RunPlan, StackPlan};
+use crate::error::{Code, Error};
+use crate::plan::companions::works_on;
+use crate::plan::losses::{is_left_to_aws, loses_data, undoes_move};
+use crate::plan::{Operation, Step};
+use crate::resource_types::companion;
+
+/// A step that may lose data which a guard protects.
+struct Loss<'p> {
+    stack: &'p StackPlan,
+    step: &'p Step,
+}
+
+impl Loss<'_> {
+    fn names(&self) -> Names<'_> {
+        Names { key: self.stack.key(), paths: &self.stack.paths }
+    }
+
+    fn name(&self) -> String {
+        self.names().qualified(&self.step.logical_id)
+    }
+}
+
+impl RunPlan<'_> {
+    /// Lets the updates be tried of which only AWS knows whether they need a new resource. They fail if they do.
+    pub(super) fn refuse_uncertain_replacements(&mut self) {
+        let uncertain = self.forbidden_losses().into_iter().filter(|loss| is_left_to_aws(loss.step));
+        let uncertain: Vec<_> =
+            uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();
+        for (key, id) in uncertain {
+            let stack = self.stacks.iter_mut().filter(|stack| *stack.key() == key);
+            for step in stack.flat_map(|stack| &mut stack.plan_mut().applies) {
+                step.refuses_replacement |= step.id == id;
+            }
+        }
+    }
+
+    /// Returns an error for each resource whose data the plan may lose without being allowed to.
+    pub(super) fn refused_losses(&self) -> Vec<Error> {
+        let losses = self.forbidden_losses();
+        // The first hint has to be enough to get through.
+        let flags: IndexSet<String> =
+            losses.iter().map(|loss| format!("--allow-data-loss {}", loss.name())).collect();
+        let flags = Vec::from_iter(flags).join(" ");
+        losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
+    }
+
+    fn forbidden_losses(&self) -> Vec<Loss<'_>> {
+        let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack));
+        let all: Vec<Loss<'_>> = guarded().collect();
+        let is_allowed = |loss: &Loss<'_>| {
+            let id = &loss.step.logical_id;
+            // A logical id that several stacks have, as those of two stages do, allows nothing by itself.
+            let is_unique = || {
+                all.iter().all(|other| other.step.logical_id != *id || other.stack.key() == loss.stack.key())
+            };
+            let allows = |name: &String| loss.names().is_called(id, name) && (name != id || is_unique());
+            self.guards.data.allowed.iter().any(allows)
+        };
+        guarded().filter(|loss| !is_allowed(loss)).collect()
+    }
+
+    fn guarded_losses<'p>(&self, stack: &'p StackPlan) -> Vec<Loss<'p>> {
+        let guards_data = self.guards.guards_data(stack.key());
+        // Whoever destroys a stack means all that it has.
+        let guards_moves = stack.deployment().is_some();
+        let is_guarded = |step: &&Step| {
+            guards_data && loses_data(step) || guards_moves && undoes_move(step, stack.record())
+        };
+        let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
+        // What is decided about a resource also holds for the companion that empties it.
+        let is_covered = |step: &Step| {
+            let mut targets = guarded.iter().filter_map(|other| other.before.as_ref());
+            step.before.as_ref().is_some_and(|state| targets.any(|target| works_on(state, target)))
+        };
+        guarded.iter().filter(|step| !is_covered(step)).map(|step| Loss { stack, step }).collect()
+    }
+
+    fn refusal(&self, loss: &Loss<'_>, flags: &str) -> Error {
+        let (key, step) = (loss.stack.key(), loss.step);
+        let name = loss.name();
+        let is_destroy = loss.stack.deployment().is_none();
+        let run = if is_destroy { "destroy" } else { "deploy" };
+        let message = match (loses_data(step), companion(&step.type_name)) {
+            (true, None) => format!("the {run} may delete `{name}` ({}) with its data", step.type_name),
+            (true, Some(companion)) => {
+                format!("the handler of `{name}` may delete data of its {}", companion.target_type)
+            }
+            (false, _) => format!("the handler of `{name}` may empty a resource that has moved"),
+        };
+        let mut offered = self.moves.offered.iter();
+        let keep = if offered.any(|offer| offer.leaves(key) && offer.from.logical_id == step.logical_id) {
+            "keep the resource with `--moves auto`, or "
+        } else if step.operation == Operation::Delete && !is_destroy {
+            "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise "
+        } else {
+            ""
+        };
+        Error::new(Code::DataLossRefused, message)
+            .hint(format!("{keep}allow the loss with `{flags}`"))
+            .detail("stack", key.stack.as_str())
+            .detail("region", key.region.as_str())
+            .detail("logicalId", step.logical_id.as_str())
+    }
+}

@@ -1,0 +1,62 @@
+//! Makes the plan of a destroy.
+
+use std::collections::BTreeMap;
+
+use super::{Destruction, Guards, Paths, RunPlan, StackPlan, Work};
+use crate::error::Result;
+use crate::name::{Account, RecordKey};
+use crate::plan::{self, Retained};
+use crate::run::documents::config::RunConfig;
+use crate::run::planning::intent::destroy_intent;
+use crate::run::planning::moves::{Moves, taken_back};
+use crate::run::steps::resolve::FoundRecords;
+use crate::run::steps::rules::Rules;
+use crate::state::Record;
+use crate::state::tree::extract;
+
+/// What was read of a stack that is to be destroyed.
+pub struct FoundStack {
+    pub key: RecordKey,
+    pub records: FoundRecords,
+    pub paths: Paths,
+    /// The resources for which another run has calls without an outcome.
+    pub open_calls: Vec<String>,
+}
+
+impl<'c> RunPlan<'c> {
+    /// Plans the deletes of all stacks.
+    ///
+    /// # Errors
+    /// Returns the errors of [`plan::destroy`].
+    pub fn of_destroy(
+        config: &'c RunConfig,
+        rules: &Rules,
+        account: &Account,
+        found: Vec<FoundStack>,
+    ) -> Result<Self> {
+        let task = config.destroy()?;
+        let retained = task.retained();
+        let stacks = found.into_iter().map(|stack| stack.plan(account, &retained));
+        let stacks = stacks.collect::<Result<Vec<StackPlan>>>()?;
+        let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
+        let moves = Moves { decided: taken_back(&records, &retained), ..Moves::default() };
+        let rules = if rules.concern(&config.stacks()) { rules } else { &Rules::default() };
+        Ok(Self::new(config, Guards::of_destroy(task, rules), stacks, moves))
+    }
+}
+
+impl FoundStack {
+    fn plan(self, account: &Account, retained: &Retained<'_>) -> Result<StackPlan> {
+        let Self { key, records: FoundRecords { root, nested }, paths, open_calls } = self;
+        let record = root.unwrap_or_else(|| Record::new(&key));
+        let mut plan = plan::destroy(&key, &record, retained)?;
+        plan.warnings.extend(open_calls.iter().map(|id| {
+            format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")
+        }));
+        let mut by_path: BTreeMap<String, Record> = nested.clone();
+        by_path.insert(String::new(), extract(&record, "", record.clone()));
+        let intent = destroy_intent(&key, &by_path, retained);
+        let destruction = Destruction { account: account.clone(), record, nested, plan, intent };
+        Ok(StackPlan { paths, basis: None, work: Work::Destroy(Box::new(destruction)) })
+    }
+}

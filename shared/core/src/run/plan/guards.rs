@@ -1,0 +1,88 @@
+//! What the caller and the installation demand of a plan.
+
+use std::collections::BTreeMap;
+
+use crate::assembly::input::DeployInput;
+use crate::input::options::{Approval, OnDataLoss};
+use crate::input::triggers::RollbackTriggers;
+use crate::name::RecordKey;
+use crate::run::documents::config::DestroyTask;
+use crate::run::documents::saved_plan::Basis;
+use crate::run::steps::rules::Rules;
+
+/// The conditions on which a run may change anything.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Guards {
+    /// The changes that are refused, because somebody has to approve them.
+    pub approval: Approval,
+    pub data: DataGuard,
+    /// The plan that the input names.
+    pub approved: Option<ApprovedPlan>,
+    /// The rules of the installation, if any of them concerns a stack of the run.
+    pub rules: Rules,
+    /// The alarms that the run watches.
+    pub triggers: Option<RollbackTriggers>,
+    /// Whether the run undoes a deploy because of one of its alarms. The approval of that deploy covers it.
+    pub is_after_alarm: bool,
+}
+
+/// What the input says about the loss of data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DataGuard {
+    pub refuses_loss: bool,
+    /// The names of the resources whose data may go all the same.
+    pub allowed: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ApprovedPlan {
+    /// What the plan of each stack was made from, by the id of the stack.
+    Deploy(BTreeMap<String, Basis>),
+    /// The id of the plan, which follows from its steps.
+    Destroy(String),
+}
+
+impl Guards {
+    /// Returns the guards that the input of a deploy asks for.
+    pub fn of_input(input: &DeployInput) -> Self {
+        let allowed = input.allow_data_loss.clone();
+        let refuses_loss = input.options.on_data_loss == OnDataLoss::Refuse || !allowed.is_empty();
+        Self {
+            approval: input.options.require_approval,
+            data: DataGuard { refuses_loss, allowed },
+            ..Self::default()
+        }
+    }
+
+    pub fn of_destroy(task: &DestroyTask, rules: &Rules) -> Self {
+        let allowed = task.conditions.allow_data_loss.clone();
+        Self {
+            data: DataGuard { refuses_loss: !allowed.is_empty(), allowed },
+            approved: task.conditions.plan_id.clone().map(ApprovedPlan::Destroy),
+            rules: rules.clone(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn guards_data(&self, key: &RecordKey) -> bool {
+        // Such a rollback deletes only what its deploy has created, or was allowed to delete.
+        self.data.refuses_loss || self.rules.guards_data(key) && !self.is_after_alarm
+    }
+
+    pub(super) fn needs_saved_plan(&self, key: &RecordKey) -> bool {
+        self.rules.needs_saved_plan(key) && !self.is_after_alarm
+    }
+
+    /// Whether a stack may do nothing but what the plan of the run shows.
+    pub(super) fn binds_every_step(&self, key: &RecordKey) -> bool {
+        self.approved.is_some()
+            || self.approval == Approval::AnyChange
+            || self.needs_saved_plan(key)
+            || self.rules.reviewer(std::slice::from_ref(key)).is_some()
+    }
+
+    /// Whether a person or a function may look at the plan before it is carried out.
+    pub fn need_views(&self) -> bool {
+        self.approval != Approval::Never || self.rules != Rules::default() || self.triggers.is_some()
+    }
+}

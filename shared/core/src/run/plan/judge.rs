@@ -1,0 +1,289 @@
+//! The one place that decides whether the plan of a run may be carried out.
+
+use std::collections::BTreeMap;
+
+use super::bound::{Bound, ReviewedPermissions};
+use super::consumers::{check_destroy, check_importers};
+use super::{Action, ApprovedPlan, Deployment, RunPlan, StackPlan, StackReason, Surroundings, Work};
+use crate::error::{Cause, Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::losses::loses_data;
+use crate::plan::show::approval;
+use crate::plan::{Operation, Plan, Step, changes_permissions};
+use crate::references::edges::{EdgeKind, Edges};
+use crate::references::scan;
+use crate::run::documents::config::{DeployTask, DestroyTask, Task};
+use crate::run::documents::saved_plan::check_bases;
+use crate::run::planning::expiring;
+use crate::run::queue::order::id;
+use crate::run::reports::destroy::{unfinished_departure, unfinished_move};
+use crate::run::steps::prepare::{PreparedStack, protection};
+use crate::run::steps::rules::{id_of_destroy, verdict};
+
+const HINT_OF_DEPLOY: &str =
+    "make one with `cdkdctl plan`, or with `--dry-run` of this command, and run `cdkdctl deploy --plan ID`";
+const HINT_OF_DESTROY: &str =
+    "run the command with `--dry-run`, read what it would do, and run it again with `--plan ID`";
+
+/// All that speaks against a plan, and what its stacks have to know if nothing does.
+#[derive(Debug, Default)]
+pub struct Verdict {
+    /// A run fails with the first of these.
+    pub refusals: Vec<Refusal>,
+    /// What a dry run says about the checks that it has passed.
+    pub notices: Vec<String>,
+    /// The id of the plan of a destroy, if a rule asks for one.
+    pub plan_id: Option<String>,
+    /// What the steps of the stacks have to know, by their ids. Stacks for which there is nothing are left out.
+    pub stacks: BTreeMap<String, PreparedStack>,
+    /// The review function, if it has yet to be asked. Then the plan has to be judged again with its response.
+    pub reviewer: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Refusal {
+    /// The stack with whose plan it is shown, unless it is about the run.
+    pub stack: Option<RecordKey>,
+    pub error: Error,
+}
+
+impl Verdict {
+    /// Fails as the run has to.
+    ///
+    /// # Errors
+    /// Returns the first refusal, combined with the following ones of its sort.
+    pub fn check(&self) -> Result<()> {
+        let Some(first) = self.refusals.first() else {
+            return match &self.reviewer {
+                Some(_) => Err(Error::new(Code::InternalError, "the review function was not asked")),
+                None => Ok(()),
+            };
+        };
+        let is_of_stack = first.stack.is_some();
+        let alike = self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_of_stack);
+        let errors = alike.map(|refusal| refusal.error.clone()).collect();
+        if is_of_stack { scan::together(errors) } else { Error::all(errors) }
+    }
+
+    fn refuse(&mut self, errors: impl IntoIterator<Item = Error>) {
+        self.refusals.extend(errors.into_iter().map(|error| Refusal { stack: None, error }));
+    }
+
+    fn refuse_stack(&mut self, key: &RecordKey, errors: impl IntoIterator<Item = Error>) {
+        self.refusals.extend(errors.into_iter().map(|error| Refusal { stack: Some(key.clone()), error }));
+    }
+}
+
+/// Returns all refusals of a plan: those of consumers and export names, of protection, of moves, of data, of the approval, of the rules
+/// and of the alarms.
+pub fn judge(plan: &RunPlan<'_>, around: &Surroundings<'_>) -> Verdict {
+    let mut judge =
+        Judge { plan, around, edges: Edges::on_record(&around.records), verdict: Verdict::default() };
+    match &plan.config.task {
+        Task::Deploy(task) => judge.stacks_of_deploy(task),
+        Task::Destroy(task) => judge.stacks_of_destroy(task),
+    }
+    judge.verdict.refuse(plan.stacks.iter().filter_map(|stack| plan.protection(stack)));
+    judge.verdict.refuse(plan.refused_losses());
+    if plan.guards.need_views() {
+        judge.changes();
+    }
+    judge.verdict
+}
+
+struct Judge<'j> {
+    plan: &'j RunPlan<'j>,
+    around: &'j Surroundings<'j>,
+    /// The edges of all records that were read.
+    edges: Edges,
+    verdict: Verdict,
+}
+
+impl Judge<'_> {
+    fn stacks_of_deploy(&mut self, task: &DeployTask) {
+        let plan = self.plan;
+        self.verdict.refuse(task.refusals_as_errors());
+        if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
+            let bases =
+                plan.stacks.iter().filter_map(|stack| Some((stack.key().clone(), stack.basis.clone()?)));
+            self.verdict.refuse(check_bases(approved, &bases.collect::<Vec<_>>()).err());
+        }
+        let granting =
+            plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
+        let order: Edges = plan.config.order().into_iter().collect();
+        let after_permissions = order.dependents(granting.map(StackPlan::key));
+        for stack in &plan.stacks {
+            let Some(deployment) = stack.deployment() else { continue };
+            let mut prepared = self.prepared(stack, deployment);
+            prepared.follows_permissions = after_permissions.contains(stack.key());
+            let errors = plan.check_consumers(deployment, self.around, &mut prepared);
+            self.verdict.refuse_stack(stack.key(), errors);
+            let removal = if task.requests.only_forgets { check_forgetting(stack.plan()) } else { Ok(()) };
+            let repeat = || deployment.stack.check_repeat(&deployment.planned);
+            self.verdict.refuse_stack(stack.key(), removal.and_then(|()| repeat()).err());
+            if prepared != PreparedStack::default() {
+                self.verdict.stacks.insert(id(stack.key()), prepared);
+            }
+        }
+        self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
+        let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
+        self.verdict.refuse(expiring::refusals(&stacks, &plan.moves.decided));
+    }
+
+    /// Returns what the steps of a stack have to know, apart from its exports.
+    fn prepared(&self, stack: &StackPlan, deployment: &Deployment) -> PreparedStack {
+        let (plan, key) = (self.plan, stack.key());
+        let mut warnings = plan.moves.notes(key);
+        if !deployment.stack.recreate.is_empty() {
+            let consumers = plan.outside_dependents(key, &self.edges, &[EdgeKind::Import, EdgeKind::Read]);
+            warnings.extend((!consumers.is_empty()).then(|| {
+                format!(
+                    "these stacks read from {key}, and get the values of recreated resources only when they are deployed: {}",
+                    consumers.join(", ")
+                )
+            }));
+        }
+        // The views of a dry run have the readers already.
+        if !plan.is_dry_run() {
+            warnings.extend(plan.warnings_of_readers(stack, self.around));
+        }
+        PreparedStack {
+            warnings,
+            recreate: deployment.stack.recreate.clone(),
+            retire: deployment.stack.retire.clone(),
+            bound: Bound::of(&plan.guards, stack.plan()),
+            permissions: ReviewedPermissions::of(&plan.guards, stack),
+            awaits_dependents: plan.awaits_dependents(stack),
+            ..PreparedStack::default()
+        }
+    }
+
+    fn stacks_of_destroy(&mut self, task: &DestroyTask) {
+        let (plan, around) = (self.plan, self.around);
+        let keys = plan.config.stacks();
+        if !task.hand_over {
+            let intents = plan.stacks.iter().filter_map(|stack| match &stack.work {
+                Work::Destroy(destruction) => Some(&destruction.intent),
+                Work::Deploy(_) => None,
+            });
+            let producers: Vec<_> = intents.filter(|intent| intent.takes_from_others()).collect();
+            self.verdict.refuse(check_destroy(&producers, &keys, around).err());
+        }
+        // A stack that is only forgotten keeps its proxy stack and all of its resources.
+        let deleted = || plan.stacks.iter().filter(|_| !task.retain_all);
+        let of_importers = deleted().filter_map(|stack| {
+            check_importers(stack.key(), around, |importer| plan.has(&importer.key)).err()
+        });
+        self.verdict.refuse(scan::together(of_importers.collect()).err());
+        self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
+        for stack in deleted() {
+            let own = (stack.key(), stack.record());
+            for partner in &around.partners {
+                self.verdict.refuse(unfinished_move(own, partner));
+                self.verdict.refuse(unfinished_departure(own, partner));
+            }
+        }
+        for stack in plan.stacks.iter().filter(|_| task.conditions.only_if_expired) {
+            let key = stack.key();
+            let end = stack.record().deploy().and_then(|deploy| deploy.expires_at);
+            if end.is_none_or(|end| end > around.now) {
+                self.verdict.refuse([Error::new(Code::PlanOutdated, format!("{key} has not expired"))]);
+            }
+            self.verdict.refuse(plan.check_unused(key, &self.edges, around).err());
+        }
+        if let Some(ApprovedPlan::Destroy(given)) = &plan.guards.approved
+            && !given.eq_ignore_ascii_case(&plan.id_of_destroy())
+        {
+            let message = "the plan is out of date: the destroy would now delete or retain other resources";
+            self.verdict.refuse([Error::new(Code::PlanOutdated, message).hint(HINT_OF_DESTROY)]);
+        }
+    }
+
+    /// Checks the guards that concern only the stacks which change: the approval, the rules and the alarms.
+    fn changes(&mut self) {
+        let (plan, guards) = (self.plan, &self.plan.guards);
+        let views = plan.views(self.around);
+        if let Some(reason) = approval::reason(&views, guards.approval) {
+            let message = format!("the deploy needs an approval, because {reason}");
+            let hint =
+                "read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`";
+            self.verdict.refuse([Error::new(Code::ApprovalRequired, message).hint(hint)]);
+        }
+        // A stack whose resources are only checked may change too.
+        let changing =
+            plan.stacks.iter().zip(&views).filter(|(stack, view)| view.changes || stack.plan().has_steps());
+        let changing: Vec<RecordKey> = changing.map(|(stack, _)| stack.key().clone()).collect();
+        if changing.is_empty() {
+            return;
+        }
+        self.saved_plan(&changing);
+        self.verdict.refuse(self.around.alarm.clone().map(|found| match found {
+            Ok(trouble) => trouble.before_deploy(),
+            Err(error) => error,
+        }));
+        let Some(function) = guards.rules.reviewer(&changing) else { return };
+        match self.around.review.clone().map(verdict) {
+            Some(Ok(())) => self.verdict.notices.push("the review function allows this plan".to_owned()),
+            Some(Err(refusal)) => self.verdict.refuse([refusal]),
+            // The function is not asked about a run that is refused anyway.
+            None if !plan.is_dry_run() && !self.verdict.refusals.is_empty() => {}
+            None => self.verdict.reviewer = Some(function.to_owned()),
+        }
+    }
+
+    /// Checks the rule that some stacks change only by a saved plan. A dry run makes that plan, so it only says so.
+    fn saved_plan(&mut self, changing: &[RecordKey]) {
+        let (plan, guards) = (self.plan, &self.plan.guards);
+        if guards.approved.is_some() || guards.is_after_alarm {
+            return;
+        }
+        let is_destroy = matches!(plan.config.task, Task::Destroy(_));
+        let hint = if is_destroy { HINT_OF_DESTROY } else { HINT_OF_DEPLOY };
+        let Some(refusal) = guards.rules.refuse_unsaved(changing, hint) else { return };
+        if !plan.is_dry_run() {
+            self.verdict.refuse([refusal]);
+        } else if is_destroy {
+            let id = plan.id_of_destroy();
+            self.verdict.notices.push(format!("{}: add `--plan {id}` to the command", refusal.message()));
+            self.verdict.plan_id = Some(id);
+        } else {
+            self.verdict.notices.push(refusal.message().to_owned());
+        }
+    }
+}
+
+impl RunPlan<'_> {
+    fn id_of_destroy(&self) -> String {
+        id_of_destroy(self.stacks.iter().map(StackPlan::plan))
+    }
+
+    /// Refuses to remove a stack with termination protection (rule P13). For the source of a move, the moves decide.
+    fn protection(&self, stack: &StackPlan) -> Option<Error> {
+        let error =
+            protection(stack.key(), stack.record()).filter(|_| stack.reason() == StackReason::Leaving)?;
+        match self.config.action() {
+            Action::Forget => None,
+            Action::Destroy | Action::Expire => Some(error),
+            // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
+            Action::Rollback if self.guards.is_after_alarm || stack.record().is_new() => None,
+            Action::Rollback => {
+                Some(error.hint("name only the other stacks, or deploy it without the protection first"))
+            }
+            Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(
+                "put the stack back into the app, and deploy it once with `terminationProtection: false`",
+            )),
+        }
+    }
+}
+
+/// Refuses to remove anything in a run that is only to forget resources. Its template is that of the last successful deploy.
+fn check_forgetting(plan: &Plan) -> Result<()> {
+    let is_removed =
+        |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);
+    let Some(step) = plan.steps().find(is_removed) else { return Ok(()) };
+    let message = format!(
+        "{} cannot only forget resources, because its last successful deploy would also delete or replace `{}`",
+        plan.key, step.logical_id
+    );
+    Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this again"))
+}

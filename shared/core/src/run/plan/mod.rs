@@ -1,0 +1,220 @@
+//! The plan of a whole run: its stacks, why each is there, their steps, and the edges between them.
+//!
+//! [`RunPlanner`] makes that of a deploy, and [`RunPlan::of_destroy`] that of a destroy. [`judge`] returns all that speaks against it.
+//! A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ only in what they do with the verdict. Everything
+//! that people and the review function see is made from [`RunPlan::views`].
+
+mod bound;
+mod consumers;
+mod data;
+mod destroy;
+mod guards;
+mod judge;
+mod names;
+pub mod parameters;
+mod planner;
+mod readers;
+mod surroundings;
+#[cfg(test)]
+mod tests;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::bound::{Bound, ReviewedPermissions};
+pub use self::consumers::check_destroy;
+pub use self::destroy::FoundStack;
+pub use self::guards::{ApprovedPlan, DataGuard, Guards};
+pub use self::judge::{Refusal, Verdict, judge};
+pub use self::names::{Paths, mark_recreated};
+pub use self::planner::RunPlanner;
+pub use self::readers::warning_of_destroy;
+pub use self::surroundings::{Questions, Surroundings, Timing};
+use super::documents::config::RunConfig;
+use super::documents::saved_plan::Basis;
+use super::planning::moves::Moves;
+use super::steps::resolve::{Planned, UnplannedStack};
+use crate::name::{Account, RecordKey};
+use crate::plan::Plan;
+use crate::protocol::handshake::StackIntent;
+use crate::references::edges::{Edge, Edges};
+use crate::references::export_state::{ReleasedExports, lock_of};
+use crate::references::imports::Reads;
+use crate::state::Record;
+use crate::state::tree::key_of;
+
+/// What a run is for. The review function gets these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub enum Action {
+    Deploy,
+    Adopt,
+    Redeploy,
+    Rollback,
+    Destroy,
+    Expire,
+    /// Resources or whole stacks leave the records, and stay in AWS.
+    Forget,
+}
+
+/// Why a stack is in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StackReason {
+    /// The input selects it.
+    Chosen,
+    /// A chosen stack needs it.
+    Dependency,
+    /// It has values of other stacks of the run, and [follows](super::planning::followers) them.
+    Follower,
+    /// The app no longer has it, and its resources move to other stacks. Its template is empty.
+    MoveSource,
+    /// It is destroyed or pruned, with all that does not move.
+    Leaving,
+    /// The run takes it over from CloudFormation.
+    Adopted,
+}
+
+impl StackReason {
+    /// Whether the stack is gone after the run.
+    pub const fn leaves(self) -> bool {
+        matches!(self, Self::MoveSource | Self::Leaving)
+    }
+}
+
+/// The plans of all stacks of a run, each as if those before it were carried out.
+pub struct RunPlan<'c> {
+    pub config: &'c RunConfig,
+    pub guards: Guards,
+    /// The stacks in the order of their turns.
+    pub stacks: Vec<StackPlan>,
+    /// The edges that the stacks have on record, those that their templates have, and their order in the run.
+    pub edges: Edges,
+    pub moves: Moves,
+    /// The exports that stacks of the run give up, so that others of the run may use the names (rule E29).
+    pub released: ReleasedExports,
+    /// The followers that are not deployed, each with a warning if it keeps an old value. They count as stacks outside of the run.
+    pub left_alone: BTreeMap<RecordKey, Option<String>>,
+    keys: BTreeSet<RecordKey>,
+}
+
+/// The part that one stack has in a run.
+pub struct StackPlan {
+    /// The construct paths of its resources, if people read the plan or name resources.
+    pub paths: Paths,
+    /// What the plan was made from, if it is saved or compared with a saved one.
+    pub basis: Option<Basis>,
+    pub work: Work,
+}
+
+pub enum Work {
+    Deploy(Box<Deployment>),
+    Destroy(Box<Destruction>),
+}
+
+pub struct Deployment {
+    pub stack: UnplannedStack,
+    pub planned: Planned,
+}
+
+pub struct Destruction {
+    account: Account,
+    /// The record of the stack, with the resource states of nested stacks.
+    record: Record,
+    nested: BTreeMap<String, Record>,
+    plan: Plan,
+    intent: StackIntent,
+}
+
+impl<'c> RunPlan<'c> {
+    fn new(config: &'c RunConfig, guards: Guards, stacks: Vec<StackPlan>, moves: Moves) -> Self {
+        let edges = stacks.iter().flat_map(StackPlan::edges).chain(config.order()).collect();
+        let keys = stacks.iter().map(|stack| stack.key().clone()).collect();
+        let mut plan = Self {
+            config,
+            guards,
+            stacks,
+            edges,
+            moves,
+            released: ReleasedExports::new(),
+            left_alone: BTreeMap::new(),
+            keys,
+        };
+        plan.refuse_uncertain_replacements();
+        plan
+    }
+
+    /// Whether a record belongs to a stack of the run, or to one that is nested in it.
+    pub fn has(&self, key: &RecordKey) -> bool {
+        self.keys.contains(&lock_of(key))
+    }
+
+    pub fn deployments(&self) -> impl Iterator<Item = &Deployment> {
+        self.stacks.iter().filter_map(StackPlan::deployment)
+    }
+
+    const fn is_dry_run(&self) -> bool {
+        self.config.run.dry_run
+    }
+}
+
+impl StackPlan {
+    pub fn key(&self) -> &RecordKey {
+        &self.plan().key
+    }
+
+    pub fn reason(&self) -> StackReason {
+        self.deployment().map_or(StackReason::Leaving, |deployment| deployment.stack.reason())
+    }
+
+    pub fn plan(&self) -> &Plan {
+        match &self.work {
+            Work::Deploy(deployment) => &deployment.planned.plan,
+            Work::Destroy(destruction) => &destruction.plan,
+        }
+    }
+
+    pub fn plan_mut(&mut self) -> &mut Plan {
+        match &mut self.work {
+            Work::Deploy(deployment) => &mut deployment.planned.plan,
+            Work::Destroy(destruction) => &mut destruction.plan,
+        }
+    }
+
+    /// Returns the record from which the steps were planned. It has the resource states of nested stacks.
+    pub fn record(&self) -> &Record {
+        match &self.work {
+            Work::Deploy(deployment) => &deployment.stack.record,
+            Work::Destroy(destruction) => &destruction.record,
+        }
+    }
+
+    pub fn deployment(&self) -> Option<&Deployment> {
+        match &self.work {
+            Work::Deploy(deployment) => Some(deployment),
+            Work::Destroy(_) => None,
+        }
+    }
+
+    /// Returns the records of the stack and of its nested stacks, by their paths.
+    fn records(&self) -> Vec<(&str, &Record)> {
+        match &self.work {
+            Work::Deploy(deployment) => deployment.stack.records().collect(),
+            Work::Destroy(destruction) => {
+                let nested = destruction.nested.iter().map(|(path, record)| (path.as_str(), record));
+                std::iter::once(("", &destruction.record)).chain(nested).collect()
+            }
+        }
+    }
+
+    /// Returns the edges from the stack to others, before and after the run.
+    fn edges(&self) -> BTreeSet<Edge> {
+        let mut edges = BTreeSet::new();
+        for (path, record) in self.records() {
+            edges.extend(Edge::of(&key_of(self.key(), path), &Reads::of(record).unwrap_or_default()));
+        }
+        for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {
+            edges.extend(Edge::of(self.key(), &part.reads));
+        }
+        edges
+    }
+}

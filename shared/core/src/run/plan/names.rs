@@ -1,0 +1,105 @@
+//! The names by which an input calls resources, and the resources that it wants recreated.
+
+use std::collections::BTreeMap;
+
+use crate::error::{Code, Error, Result, nearest};
+use crate::name::RecordKey;
+use crate::plan::is_wanted_in;
+use crate::provider::{self, Subject};
+use crate::resource_types::facts;
+use crate::run::steps::resolve::UnplannedStack;
+use crate::state::ResourceState;
+
+/// The construct paths of a stack's resources, by their ids.
+pub type Paths = BTreeMap<String, String>;
+
+/// The names by which an input may call the resources of a stack.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Names<'a> {
+    pub key: &'a RecordKey,
+    pub paths: &'a Paths,
+}
+
+impl Names<'_> {
+    /// Whether a name is the logical id of a resource, that id after the stack and a dot, or its construct path.
+    pub fn is_called(&self, id: &str, name: &str) -> bool {
+        name == id || name == self.qualified(id) || self.paths.get(id).is_some_and(|path| path == name)
+    }
+
+    pub fn qualified(&self, id: &str) -> String {
+        format!("{}.{id}", self.key.stack)
+    }
+}
+
+/// A resource that is deployed, and that its template still has.
+struct Candidate<'s> {
+    /// The position of its stack in the run.
+    stack: usize,
+    names: Names<'s>,
+    id: &'s str,
+    state: &'s ResourceState,
+}
+
+/// Tells the stacks which of their resources to replace. `paths` has an element for each stack.
+///
+/// # Errors
+/// Returns `InvalidInput` for a name that no deployed resource has, or several, or one that cannot be replaced.
+pub fn mark_recreated(wanted: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) -> Result<()> {
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let mut candidates = Vec::new();
+    for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
+        let names = Names { key: stack.key(), paths };
+        let tree = stack.tree()?;
+        for (id, state) in stack.record.resources().filter(|(id, _)| is_wanted_in(&tree, id)) {
+            candidates.push(Candidate { stack: position, names, id, state });
+        }
+    }
+    let mut found = Vec::new();
+    for name in wanted {
+        let candidate = find(name, &candidates)?;
+        check_replaceable(name, candidate.state.resource_type())?;
+        found.push((candidate.stack, candidate.id.to_owned()));
+    }
+    for (position, id) in found {
+        stacks[position].recreate.push(id);
+    }
+    Ok(())
+}
+
+fn find<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Result<&'c Candidate<'s>> {
+    let called: Vec<_> =
+        candidates.iter().filter(|candidate| candidate.names.is_called(candidate.id, name)).collect();
+    match called[..] {
+        [one] => Ok(one),
+        [] => {
+            let hint = match nearest(name, candidates.iter().map(|candidate| candidate.id)) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => "name its logical id or its construct path".to_owned(),
+            };
+            Err(refusal(name, "no stack of the run has deployed such a resource").hint(hint))
+        }
+        [first, ..] => Err(refusal(name, "several stacks have it")
+            .hint(format!("write `{}`", first.names.qualified(first.id)))),
+    }
+}
+
+fn check_replaceable(name: &str, type_name: &str) -> Result<()> {
+    let schema = provider::schema_of(type_name)?;
+    let needs_name = schema.required.iter().any(|property| property == "Name");
+    if needs_name && schema.create_only.iter().any(|path| path.to_string() == "Name") {
+        return Err(refusal(name, "a new one would need the name that it has")
+            .hint("give it another `Name` in the app"));
+    }
+    // The old one would be deleted last, and take along what the new one stands for.
+    if facts(type_name).is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
+        let why = format!("a new {type_name} may be the same physical resource as the old one");
+        return Err(refusal(name, &why).hint("remove it from the app, deploy, and add it again"));
+    }
+    Ok(())
+}
+
+fn refusal(name: &str, why: &str) -> Error {
+    Error::new(Code::InvalidInput, format!("`{name}` cannot be recreated: {why}"))
+}

@@ -1,0 +1,145 @@
+//! Makes the plan of a deploy from those of its stacks. The function looks up what each stack reads, in the order of the run.
+
+use std::collections::BTreeMap;
+
+use super::{Deployment, Paths, RunPlan, StackPlan, StackReason, Work};
+use crate::digest::Digest;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::references::export_state::ReleasedExports;
+use crate::references::imported::Imported;
+use crate::references::planned_stacks::PlannedStacks;
+use crate::run::documents::config::RunConfig;
+use crate::run::documents::saved_plan::Basis;
+use crate::run::planning::moves::{Move, Moves};
+use crate::run::planning::unchanged::Certainty;
+use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::state::tree::key_of;
+
+/// A plan of a deploy that has some of its stacks so far.
+pub struct RunPlanner<'c> {
+    config: &'c RunConfig,
+    moves: Moves,
+    /// What the stacks will publish, as far as they are planned.
+    pub planned_stacks: PlannedStacks,
+    /// The exports that stacks of the run take away.
+    pub released: ReleasedExports,
+    retired: ReleasedExports,
+    certainty: Certainty,
+    /// Whether an export or a resource goes that other stacks may have.
+    takes_away: bool,
+    planned: Vec<Result<Deployment>>,
+    left_alone: BTreeMap<RecordKey, Option<String>>,
+}
+
+impl<'c> RunPlanner<'c> {
+    /// Begins a plan. `retired` are the exports that stay although their templates no longer have them.
+    pub fn new(
+        config: &'c RunConfig,
+        moves: Moves,
+        planned_stacks: PlannedStacks,
+        retired: ReleasedExports,
+    ) -> Self {
+        let released = &planned_stacks.released() - &retired;
+        Self {
+            config,
+            moves,
+            planned_stacks,
+            takes_away: !released.is_empty(),
+            released,
+            retired,
+            certainty: Certainty::new(&config.stacks()),
+            planned: Vec::new(),
+            left_alone: BTreeMap::new(),
+        }
+    }
+
+    /// Adds to what a stack has looked up which of these exports the run retires.
+    pub fn note_retired(&self, key: &RecordKey, imported: &mut Imported) {
+        let here = self.retired.iter().filter(|(owner, _)| owner.region == key.region);
+        imported.retired.extend(here.map(|(_, name)| name.clone()));
+    }
+
+    /// Adds the next stack with its plan, or with the reason for which it has none.
+    pub fn add(&mut self, stack: UnplannedStack, planned: Result<Planned>) {
+        let key = stack.key().clone();
+        let has_to_let_go = self.takes_away && stack.has_left_over_imports();
+        let may_stay_out = stack.reason() == StackReason::Follower && !self.moves.involve(&key);
+        match &planned {
+            Ok(planned) if may_stay_out && !has_to_let_go && self.certainty.is_current(&stack, planned) => {
+                self.leave_alone(key, None);
+                return;
+            }
+            // A read refuses no deploy, not even for a reader that was asked to follow.
+            Err(error) if may_stay_out && error.code() == Code::OutputNotFound => {
+                let warning = format!("{key} cannot follow: {}", error.message());
+                self.leave_alone(key, Some(warning));
+                return;
+            }
+            Ok(planned) => {
+                self.takes_away |= !planned.removed.is_empty();
+                self.certainty.add(&stack, planned, !planned.plan.has_steps());
+                for (path, part) in &planned.parts {
+                    self.planned_stacks.plan(&key_of(&key, path), &part.listing);
+                }
+            }
+            Err(_) => self.planned_stacks.fail(&key),
+        }
+        self.planned.push(planned.map(|planned| Deployment { stack, planned }));
+    }
+
+    fn leave_alone(&mut self, key: RecordKey, warning: Option<String>) {
+        self.certainty.leave_out(&key);
+        self.left_alone.insert(key, warning);
+    }
+
+    /// Returns the plan. `digests` are those of the records before any move, if the plan is saved or compared with a saved one.
+    ///
+    /// # Errors
+    /// Combines what is wrong with any of the stacks.
+    pub fn finish(
+        self,
+        mut paths: BTreeMap<RecordKey, Paths>,
+        digests: &BTreeMap<RecordKey, Digest>,
+    ) -> Result<RunPlan<'c>> {
+        let Self { config, moves, released, planned, left_alone, .. } = self;
+        let deployments =
+            Error::collect(planned).map_err(|error| with_offer(error, moves.offered.first()))?;
+        let keys: Vec<RecordKey> =
+            deployments.iter().map(|deployment| deployment.stack.key().clone()).collect();
+        let mut stacks = Vec::new();
+        for deployment in deployments {
+            let Deployment { stack, planned } = &deployment;
+            let basis = digests
+                .get(stack.key())
+                .map(|digest| Basis::new(digest.clone(), stack, &planned.plan, &keys));
+            let paths = paths.remove(stack.key()).unwrap_or_default();
+            stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
+        }
+        let plan = RunPlan::new(config, config.deploy()?.guards.clone(), stacks, moves);
+        Ok(RunPlan { released, left_alone, ..plan })
+    }
+}
+
+impl<'c> RunPlan<'c> {
+    /// Returns the plan of a run with a single stack that has not been prepared. It has neither moves nor guards.
+    pub fn of_one(config: &'c RunConfig, deployment: Deployment) -> Self {
+        let released = deployment.planned.released();
+        let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
+        Self { released, ..Self::new(config, super::Guards::default(), vec![stack], Moves::default()) }
+    }
+
+    pub fn into_deployments(self) -> impl Iterator<Item = Deployment> {
+        self.stacks.into_iter().filter_map(|stack| match stack.work {
+            Work::Deploy(deployment) => Some(*deployment),
+            Work::Destroy(_) => None,
+        })
+    }
+}
+
+/// Adds to an error that a move may be what was meant.
+fn with_offer(error: Error, offered: Option<&Move>) -> Error {
+    let Some(Move { from, to, .. }) = offered else { return error };
+    let otherwise = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();
+    error.hint(format!("if `{from}` has only become `{to}`, keep it with `--moves auto`{otherwise}"))
+}

@@ -1,0 +1,243 @@
+//! What a plan means for the stacks that read outputs, or only depend on a stack (rules G13, G14).
+//!
+//! Those in the run come first. Those outside of it are named, and forbid only what nobody attends.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{Deployment, RunPlan, StackPlan, Surroundings};
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::show::{self, ReaderEffect};
+use crate::plan::{Operation, Step};
+use crate::references::abridged;
+use crate::references::edges::{EdgeKind, Edges, Extract};
+use crate::references::export_state::lock_of;
+use crate::references::read_values::Match;
+use crate::references::readers::{self, Reader};
+use crate::references::removed::RemovedResources;
+use crate::schema::is_custom;
+use crate::state::tree::path_of;
+
+/// How many stacks a message names.
+const NAMED: usize = 20;
+
+/// What becomes of an output.
+#[derive(Debug, PartialEq)]
+enum NextValue {
+    Known(Value),
+    /// Only the deploy will tell.
+    Unknown,
+    Removed,
+}
+
+fn may_delete(step: &Step) -> bool {
+    match step.operation {
+        Operation::Delete => true,
+        Operation::Retain => false,
+        _ => step.removes() && !step.retains(),
+    }
+}
+
+impl StackPlan {
+    /// Whether the plan deletes a resource, or may do so.
+    pub(super) fn may_delete(&self) -> bool {
+        self.plan().steps().any(may_delete)
+    }
+
+    /// Whether the plan deletes what an earlier deploy has replaced or left.
+    fn deletes_leftovers(&self) -> bool {
+        let left_over = self.record().deploy().unwrap_or_default().left_over;
+        let is_leftover = |step: &Step| step.id != step.logical_id || left_over.contains(&step.id);
+        self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
+    }
+
+    /// Whether the plan may change or remove an output, or deletes what one may have named before.
+    pub(super) fn disturbs_outputs(&self) -> bool {
+        self.records().into_iter().any(|(path, record)| {
+            let changes =
+                |(name, value): (String, Value)| self.next_value(path, &name) != NextValue::Known(value);
+            let outputs = record.outputs();
+            !outputs.is_empty() && self.deletes_leftovers() || outputs.into_iter().any(changes)
+        })
+    }
+
+    fn next_value(&self, path: &str, output: &str) -> NextValue {
+        let part = self.deployment().and_then(|deployment| deployment.planned.parts.get(path));
+        let Some((part, entry)) = part.and_then(|part| Some((part, part.listing.entries.get(output)?)))
+        else {
+            return NextValue::Removed;
+        };
+        match entry.value.stored() {
+            Ok(value) if !part.listing.may_change.contains_key(output) => NextValue::Known(value),
+            _ => NextValue::Unknown,
+        }
+    }
+
+    /// Returns what the plan does to a stack that reads from this one, and that is not deployed with it.
+    fn effect_on(&self, reader: &Reader<'_>, removed: &RemovedResources) -> Option<ReaderEffect> {
+        let path = path_of(self.key(), &reader.source).unwrap_or_default();
+        let record = self.records().into_iter().find(|(own, _)| *own == path);
+        let current = record.and_then(|(_, record)| record.outputs().shift_remove(reader.output));
+        let next = self.next_value(path, reader.output);
+        if let NextValue::Known(next) = &next
+            && reader.compare(Some(next)) == Match::Same
+        {
+            return None;
+        }
+        // No record says what an earlier value names, so it may be anything.
+        let may_lose_earlier_value = match reader.compare(current.as_ref()) {
+            Match::Same => false,
+            Match::Other => self.may_delete(),
+            Match::Unknown => self.deletes_leftovers(),
+        };
+        if may_lose_earlier_value {
+            return Some(ReaderEffect::Loses);
+        }
+        let current = current?;
+        match next {
+            NextValue::Known(next) if next == current => None,
+            NextValue::Removed => Some(ReaderEffect::Loses),
+            _ if removed.found_in(&current).next().is_some() => Some(ReaderEffect::Loses),
+            // The value may be a part of an id, which no search finds.
+            NextValue::Unknown if self.plan().applies.iter().any(replaces_for_certain) => {
+                Some(ReaderEffect::Loses)
+            }
+            NextValue::Known(_) | NextValue::Unknown => Some(ReaderEffect::Outdated),
+        }
+    }
+}
+
+fn replaces_for_certain(step: &Step) -> bool {
+    step.operation == Operation::Replace && !step.retains()
+}
+
+impl Deployment {
+    /// Whether the stack may have a value of another one that its deploy takes from it.
+    fn gives_up_values(&self) -> bool {
+        let imports = &self.planned.plan.imports;
+        let is_unknown = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
+        let may_change = imports
+            .outputs
+            .keys()
+            .any(|read| imports.may_change.contains_key(&(read.source.clone(), read.output.clone())));
+        let is_current = self.stack.holds_current_values(&self.planned) && !self.stack.has_left_over_reads();
+        self.planned.plan.has_steps() && (is_unknown || may_change || !is_current)
+    }
+
+    fn deletes_custom_resource(&self) -> bool {
+        self.planned
+            .plan
+            .steps()
+            .any(|step| is_custom(&step.type_name) && step.operation == Operation::Delete)
+    }
+}
+
+impl RunPlan<'_> {
+    /// Whether the deletes of a stack have to wait for other stacks, beyond what exports demand.
+    pub(super) fn awaits_dependents(&self, stack: &StackPlan) -> bool {
+        let key = stack.key();
+        if stack.reason().leaves() && self.stacks.len() > 1 {
+            return true;
+        }
+        // The stack that replaces a resource which has just come from another one may delete it only when that has let go.
+        if stack.plan().applies.iter().any(|step| step.has_moved_here() && step.may_replace) {
+            return true;
+        }
+        if !stack.may_delete() {
+            return false;
+        }
+        if self.config.is_unattended() && stack.disturbs_outputs() {
+            return true;
+        }
+        let readers: BTreeSet<_> =
+            self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
+        let dependents: BTreeSet<_> = self.edges.to(key).map(|edge| &edge.consumer).collect();
+        self.deployments().any(|other| {
+            // The handler of a custom resource may be in any stack on which that depends.
+            readers.contains(other.stack.key()) && other.gives_up_values()
+                || dependents.contains(other.stack.key()) && other.deletes_custom_resource()
+        })
+    }
+
+    /// Returns the readers outside of the run that keep an old value, or lose what it names.
+    pub(super) fn affected_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
+        let mut readers = readers::of(stack.key(), &around.records);
+        readers.retain(|reader| !self.has(reader.key));
+        if readers.is_empty() {
+            return Vec::new();
+        }
+        let removed =
+            RemovedResources::of_steps(stack.plan().steps().filter(|step| may_delete(step)), stack.record());
+        let affected = |reader: Reader<'_>| {
+            Some(show::Reader {
+                effect: stack.effect_on(&reader, &removed)?,
+                stack: reader.key.stack.to_string(),
+                region: reader.key.region.to_string(),
+                output: reader.output.to_owned(),
+            })
+        };
+        readers.into_iter().filter_map(affected).collect()
+    }
+
+    /// Returns the warnings about those readers, for a run whose plan nobody sees.
+    pub(super) fn warnings_of_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<String> {
+        let warning = |reader: show::Reader| {
+            let show::Reader { stack: name, region, output, effect } = reader;
+            let consequence = match effect {
+                ReaderEffect::Outdated => "keeps the old value until it is deployed again",
+                ReaderEffect::Loses => "may be left with the name of something that is gone",
+            };
+            format!("{name} ({region}) reads the output `{output}` of {}, and {consequence}", stack.key())
+        };
+        self.affected_readers(stack, around).into_iter().map(warning).collect()
+    }
+
+    /// Returns the stacks outside of the run that have an edge of one of these kinds to a stack.
+    pub(super) fn outside_dependents(
+        &self,
+        key: &RecordKey,
+        edges: &Edges,
+        kinds: &[EdgeKind],
+    ) -> Vec<String> {
+        let found = edges.to(key).filter(|edge| kinds.contains(&edge.kind) && !self.has(&edge.consumer));
+        let found: BTreeSet<_> = found.map(|edge| edge.consumer.to_string()).collect();
+        found.into_iter().collect()
+    }
+
+    /// Refuses the expiry of a stack that others read from or depend on.
+    pub(super) fn check_unused(
+        &self,
+        key: &RecordKey,
+        edges: &Edges,
+        around: &Surroundings<'_>,
+    ) -> Result<()> {
+        readers::check_complete(key, &around.records)?;
+        let dependents = self.outside_dependents(key, edges, &[EdgeKind::Read, EdgeKind::Order]);
+        if dependents.is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "{key} does not expire while these stacks read from it or depend on it: {}",
+            abridged(&dependents, NAMED, ", ")
+        );
+        Err(Error::new(Code::StackHasActiveImportsError, message).hint(format!(
+            "destroy those first, or destroy it all the same with `cdkdctl destroy {}`",
+            key.stack
+        )))
+    }
+}
+
+/// Returns a warning that names the stacks which read from a destroyed one. `all` are the stacks that go together.
+pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract<'_>]) -> Option<String> {
+    let readers = readers::of(key, records).into_iter().filter(|reader| !all.contains(&lock_of(reader.key)));
+    let names: BTreeSet<String> = readers.map(|reader| reader.key.to_string()).collect();
+    let names = Vec::from_iter(names);
+    (!names.is_empty()).then(|| {
+        format!(
+            "these stacks read outputs of {key}, and keep their values: {}",
+            abridged(&names, NAMED, ", ")
+        )
+    })
+}

@@ -1,0 +1,102 @@
+//! What has to be known about the account to judge a plan. The core asks the questions, and the function fetches the answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{Deployment, RunPlan, Work};
+use crate::error::{Error, Result};
+use crate::name::{RecordKey, Region};
+use crate::references::edges::Extract;
+use crate::references::proxy;
+use crate::references::scan::Scan;
+use crate::run::reports::destroy::{destinations, former_stacks};
+use crate::run::steps::watch::Trouble;
+use crate::state::Record;
+use crate::state::lock::Lock;
+
+/// When a plan is judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// Other steps come between the verdict and the handshake with other stacks, or the run is a dry run.
+    Ahead,
+    /// The handshake comes next. It looks at the names of new exports, and at the importers of destroyed stacks, by itself.
+    BeforeHandshake,
+}
+
+/// What [`judge`](super::judge) and [`RunPlan::views`] need.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Questions {
+    /// Whether the records of all regions are needed.
+    pub all_records: bool,
+    /// The regions whose records are needed otherwise.
+    pub regions: BTreeSet<Region>,
+    /// Whether the locks of other tools are needed. They have to be read before the records.
+    pub locks: bool,
+    /// For each stack, the exports whose importers in CloudFormation are needed.
+    pub proxied: BTreeMap<RecordKey, Vec<String>>,
+    /// The stacks outside of the run with which a move is not finished.
+    pub partners: BTreeSet<RecordKey>,
+}
+
+/// The answers to the [`Questions`]. What was not asked for is empty.
+#[derive(Default)]
+pub struct Surroundings<'s> {
+    pub records: Vec<Extract<'s>>,
+    pub locks: Vec<(&'s RecordKey, Result<&'s Lock, &'s Error>)>,
+    pub importers: BTreeMap<RecordKey, Result<Scan>>,
+    pub partners: BTreeMap<RecordKey, Record>,
+    /// What is wrong with the alarms of the run, or why they could not be looked at.
+    pub alarm: Option<Result<Trouble>>,
+    /// The response of the review function or why there is none, once [`Verdict::reviewer`](super::Verdict::reviewer) was asked.
+    pub review: Option<Result<Value, String>>,
+    /// The time in milliseconds since 1970.
+    pub now: i64,
+}
+
+impl RunPlan<'_> {
+    pub fn questions(&self, timing: Timing) -> Questions {
+        let is_shown = self.is_dry_run() || self.guards.rules.function.is_some();
+        let mut questions = Questions::default();
+        for stack in &self.stacks {
+            let key = stack.key();
+            match &stack.work {
+                Work::Deploy(deployment) => {
+                    questions.add_deployment(deployment, timing);
+                    let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
+                    let shows_readers = is_shown && (stack.may_delete() || stack.reason().leaves());
+                    questions.all_records |= shows_consumers || shows_readers || stack.disturbs_outputs();
+                }
+                Work::Destroy(destruction) => {
+                    let partners = former_stacks(key, stack.record()).into_iter();
+                    let partners = partners.chain(destinations(key, stack.record()));
+                    questions.partners.extend(partners.filter(|partner| !self.has(partner)));
+                    questions.all_records |= is_shown || self.config.is_unattended();
+                    if timing == Timing::Ahead {
+                        questions.locks |= destruction.intent.takes_from_others();
+                        let records = stack.records();
+                        let exports = proxy::exports_of(records.iter().map(|(_, record)| *record));
+                        questions.proxied.insert(key.clone(), exports);
+                    }
+                }
+            }
+        }
+        questions.all_records |= questions.locks;
+        questions.proxied.retain(|_, exports| !exports.is_empty());
+        questions
+    }
+}
+
+impl Questions {
+    fn add_deployment(&mut self, deployment: &Deployment, timing: Timing) {
+        let Deployment { stack, planned } = deployment;
+        self.locks |= deployment.takes_from_others();
+        self.all_records |= !stack.recreate.is_empty();
+        if timing == Timing::Ahead && !planned.difference().claims.is_empty() {
+            self.regions.insert(stack.key().region.clone());
+        }
+        if let Some(proxy) = &planned.plan.proxy {
+            self.proxied.insert(stack.key().clone(), proxy.leaving.clone());
+        }
+    }
+}

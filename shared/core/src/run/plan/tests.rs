@@ -1,0 +1,469 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::assembly::input::DestroyConditions;
+use crate::error::{Code, Result};
+use crate::input::options::Approval;
+use crate::plan::Operation;
+use crate::plan::show::ReaderEffect;
+use crate::references::edges::tests::key;
+use crate::references::extract::{RecordReferences, digest};
+use crate::references::imported::Imported;
+use crate::references::planned_stacks::{Ahead, PlannedStacks};
+use crate::references::readers::tests::{extract, reading};
+use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, StackOfLevel, Task};
+use crate::run::planning::moves::{Mover, changes, taken_back};
+use crate::run::planning::stack::{BoundStack, StackInputs};
+use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
+use crate::run::steps::rules::Rules;
+use crate::run::steps::watch::Trouble;
+use crate::run::{Run, RunOperation};
+use crate::state::stack_id::placeholder_stack_id;
+use crate::state::{Deploy, ProvisionedBy, ResourceState};
+use crate::template::{Lookup, LookupResult, Lookups};
+
+fn account() -> Account {
+    "123456789012".parse().unwrap()
+}
+
+fn queue(name: &str) -> Value {
+    json!({"Type": "AWS::SQS::Queue", "Properties": {"QueueName": name}})
+}
+
+fn topic() -> Value {
+    json!({"Type": "AWS::SNS::Topic", "Properties": {}})
+}
+
+fn parameter(value: impl Into<Value>) -> Value {
+    json!({"Type": "AWS::SSM::Parameter", "Properties": {"Name": "/setting", "Type": "String", "Value": value.into()}})
+}
+
+fn database(days: u32) -> Value {
+    let properties =
+        json!({"DBInstanceClass": "db.t4g.micro", "Engine": "postgres", "BackupRetentionPeriod": days});
+    json!({"Type": "AWS::RDS::DBInstance", "Properties": properties})
+}
+
+/// Returns a record with these resources and other fields. The physical id of each resource is its logical id after `the-`.
+fn record(name: &str, resources: &Value, mut fields: Value) -> Record {
+    for (field, value) in [("version", json!(9)), ("stackName", json!(name)), ("region", json!("us-east-1"))]
+    {
+        fields[field] = value;
+    }
+    fields["resources"] = json!({});
+    let mut record: Record = serde_json::from_slice(fields.to_string().as_bytes()).unwrap();
+    for (id, resource) in resources.as_object().unwrap() {
+        let physical_id = format!("the-{}", id.to_lowercase());
+        let mut state = ResourceState::new(resource["Type"].as_str().unwrap(), &physical_id);
+        state.set_properties(resource["Properties"].clone());
+        state.set_provisioned_by(ProvisionedBy::CloudControl);
+        record.put_resource(id, state);
+    }
+    let deploy = record.deploy().unwrap_or_default();
+    record.set_deploy(&Deploy {
+        stack_id: placeholder_stack_id(&account(), &key(name)),
+        deployed: true,
+        ..deploy
+    });
+    record
+}
+
+fn stack_with(name: &str, record: Record, template: &Value, lookups: Lookups) -> UnplannedStack {
+    let documents = [(String::new(), template.to_string().into_bytes())].into();
+    let inputs = StackInputs::new(StackConfig::new(&key(name)), documents).unwrap();
+    let parameters = inputs.bind(&record).unwrap();
+    let id = placeholder_stack_id(&account(), &inputs.key);
+    let bound = BoundStack::new(inputs, parameters, lookups, (&account(), &id)).unwrap();
+    let found = FoundRecords { root: Some(record), ..FoundRecords::default() };
+    let mut stack = UnplannedStack::new(bound, found, DeployedTemplates::default(), (&account(), "run"));
+    stack.own_reads = stack.check().unwrap();
+    stack
+}
+
+fn stack(name: &str, deployed: &Value, wanted: &Value) -> UnplannedStack {
+    stack_with(name, record(name, deployed, json!({})), &json!({"Resources": wanted}), Lookups::default())
+}
+
+fn with_reason(mut stack: UnplannedStack, reason: StackReason) -> UnplannedStack {
+    stack.stack.inputs.config.reason = reason;
+    stack
+}
+
+/// Returns `Store`, whose output `Name` is the id of a queue. The queue is replaced if it gets another name than `old`.
+fn store(queue_name: &str) -> UnplannedStack {
+    let record =
+        record("Store", &json!({"Orders": queue("old")}), json!({"outputs": {"Name": "the-orders"}}));
+    let template = json!({"Resources": {"Orders": queue(queue_name)}, "Outputs": {"Name": {"Value": {"Ref": "Orders"}}}});
+    stack_with("Store", record, &template, Lookups::default())
+}
+
+/// Returns `Front`, which reads that output, and has been deployed with a value.
+fn front(value: &str) -> UnplannedStack {
+    let fields = json!({
+        "outputReads": [{"sourceStack": "Store", "sourceRegion": "us-east-1", "outputName": "Name"}],
+        "readValues": {"Store/us-east-1/Name": [digest(&json!(value))]},
+    });
+    let read = json!({"Fn::GetStackOutput": {"StackName": "Store", "OutputName": "Name"}});
+    let template = json!({"Resources": {"Setting": parameter(read)}});
+    stack_with(
+        "Front",
+        record("Front", &json!({"Setting": parameter(value)}), fields),
+        &template,
+        Lookups::default(),
+    )
+}
+
+/// Returns a run in which each stack needs the one before it.
+fn config(task: Task, names: &[&str]) -> RunConfig {
+    let keys: Vec<RecordKey> = names.iter().copied().map(key).collect();
+    let level = |at: usize| vec![StackOfLevel::new(&keys[at], keys[..at].last())];
+    let run = Run::new("arn:e".into(), "e".into(), RunOperation::Deploy);
+    RunConfig { run, task, levels: (0..keys.len()).map(level).collect(), notices: vec![], warnings: vec![] }
+}
+
+fn deploy(guards: Guards, names: &[&str]) -> RunConfig {
+    config(Task::Deploy(DeployTask { guards, ..DeployTask::default() }), names)
+}
+
+fn read_outputs(stack: &UnplannedStack, planned: &PlannedStacks) -> Result<Imported> {
+    let mut imported = Imported { may_change: planned.may_change(), ..Imported::default() };
+    for read in stack.reads().outputs.into_keys() {
+        match planned.output(stack.key(), &read.source, &read.output)?.unwrap() {
+            Ahead::Value(found) => drop(imported.outputs.insert(read, found)),
+            Ahead::After(producer) => drop(imported.later_outputs.insert(read, producer)),
+        }
+    }
+    Ok(imported)
+}
+
+fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
+    let mut planned_stacks = PlannedStacks::default();
+    for of in stacks.iter().flat_map(|stack| stack.names().unwrap()) {
+        planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
+    }
+    let mut planner = RunPlanner::new(config, Moves::default(), planned_stacks, ReleasedExports::new());
+    for stack in stacks {
+        let planned =
+            read_outputs(&stack, &planner.planned_stacks).and_then(|imported| stack.plan(&imported));
+        planner.add(stack, planned);
+    }
+    let paths = [(key("Api"), [("Jobs".to_owned(), "Dev/Api/Jobs".to_owned())].into())].into();
+    planner.finish(paths, &BTreeMap::new()).unwrap()
+}
+
+fn among(stored: &[(RecordKey, RecordReferences)]) -> Surroundings<'_> {
+    Surroundings {
+        records: stored.iter().map(|(key, record)| (key, Ok(record))).collect(),
+        ..Surroundings::default()
+    }
+}
+
+fn codes(verdict: &Verdict) -> Vec<Code> {
+    verdict.refusals.iter().map(|refusal| refusal.error.code()).collect()
+}
+
+fn refusing_loss(allowed: &[&str]) -> Guards {
+    let allowed = allowed.iter().map(ToString::to_string).collect();
+    Guards { data: DataGuard { refuses_loss: true, allowed }, ..Guards::default() }
+}
+
+fn reviewed() -> Guards {
+    let rules = Rules { reviewed: vec!["*".into()], function: Some("review".into()), ..Rules::default() };
+    Guards { rules, ..Guards::default() }
+}
+
+fn allowing() -> Surroundings<'static> {
+    Surroundings { review: Some(Ok(json!({"allow": true}))), ..Surroundings::default() }
+}
+
+/// Returns how a stack fares at its turn, after the run was judged with another plan of it.
+fn at_its_turn(guards: Guards, judged: UnplannedStack, later: UnplannedStack) -> Result<Plan> {
+    let config = deploy(guards, &["Api"]);
+    let mut verdict = judge(&plan(&config, vec![judged]), &allowing());
+    verdict.check().unwrap();
+    let mut deployment = Deployment { planned: later.plan(&Imported::default()).unwrap(), stack: later };
+    verdict.stacks.remove("Api/us-east-1").unwrap_or_default().enforce(&mut deployment)?;
+    Ok(deployment.planned.plan)
+}
+
+#[test]
+fn one_verdict_has_all_refusals() {
+    let rules = Rules { saved_plans: vec!["Api".into()], ..Rules::default() };
+    let config =
+        deploy(Guards { approval: Approval::Destructive, rules, ..refusing_loss(&[]) }, &["Api", "Old"]);
+    let exporting =
+        json!({"Resources": {"News": topic()}, "Outputs": {"O": {"Value": "x", "Export": {"Name": "X"}}}});
+    let api = stack_with(
+        "Api",
+        record("Api", &json!({"Jobs": queue("a")}), json!({})),
+        &exporting,
+        Lookups::default(),
+    );
+    let protected =
+        record("Old", &json!({}), json!({"deploy": {"stackId": "id", "terminationProtection": true}}));
+    let old = stack_with("Old", protected, &json!({"Resources": {}}), Lookups::default());
+    let plan = plan(&config, vec![api, with_reason(old, StackReason::Leaving)]);
+    let owner = record("Net", &json!({}), json!({"outputs": {"X": "y"}, "exportNames": ["X"]}));
+    let stored = [(key("Net"), RecordReferences::of(&owner))];
+    let verdict =
+        judge(&plan, &Surroundings { alarm: Some(Ok(Trouble::Alarm("errors".into()))), ..among(&stored) });
+    let expected = {
+        use Code::*;
+        [
+            ExportNameTakenError,
+            TerminationProtected,
+            DataLossRefused,
+            ApprovalRequired,
+            RefusedByRule,
+            AlarmTriggered,
+        ]
+    };
+    assert_eq!(codes(&verdict), expected);
+    assert_eq!(verdict.check().unwrap_err().code(), Code::ExportNameTakenError);
+    assert_eq!(plan.questions(Timing::Ahead).regions.len(), 1);
+    assert_eq!(plan.questions(Timing::BeforeHandshake), Questions::default());
+}
+
+#[test]
+fn a_run_does_not_pass_before_the_review_function_has_answered() {
+    let config = deploy(reviewed(), &["Api"]);
+    let plan = plan(&config, vec![stack("Api", &json!({}), &json!({"News": topic()}))]);
+    let verdict = judge(&plan, &Surroundings::default());
+    assert_eq!(verdict.reviewer.as_deref(), Some("review"));
+    assert!(verdict.check().is_err() && judge(&plan, &allowing()).check().is_ok());
+}
+
+#[test]
+fn a_rule_does_not_concern_a_stack_without_steps_until_it_gets_some() {
+    let rules = Rules { saved_plans: vec!["Api".into()], ..Rules::default() };
+    let guards = Guards { rules, ..Guards::default() };
+    let with_value = |value: &str| {
+        let lookups = Lookups::default();
+        lookups.extend([(Lookup::Token("{{resolve:ssm:/size}}".into()), LookupResult::Text(value.into()))]);
+        let record = record("Api", &json!({"Setting": parameter("small")}), json!({}));
+        stack_with(
+            "Api",
+            record,
+            &json!({"Resources": {"Setting": parameter("{{resolve:ssm:/size}}")}}),
+            lookups,
+        )
+    };
+    assert!(at_its_turn(guards.clone(), with_value("small"), with_value("small")).is_ok());
+    let error = at_its_turn(guards, with_value("small"), with_value("large")).unwrap_err();
+    assert_eq!(error.code(), Code::PlanOutdated);
+}
+
+#[test]
+fn p34_a_stack_does_nothing_at_its_turn_that_was_not_reviewed() {
+    let deployed = json!({"Jobs": queue("a"), "Setting": parameter("a")});
+    let api = |change: Value| {
+        let mut wanted = json!({"Jobs": queue("a"), "Setting": parameter("a"), "News": topic()});
+        wanted.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+        stack("Api", &deployed, &wanted)
+    };
+    assert!(at_its_turn(reviewed(), api(json!({})), api(json!({}))).is_ok());
+    let table = [
+        (json!({"User": {"Type": "AWS::IAM::User", "Properties": {}}}), "`User` is created"),
+        (json!({"Setting": parameter("b")}), "`Setting` changes"),
+        (json!({"Jobs": queue("b")}), "`Jobs` may be replaced"),
+    ];
+    for (change, expected) in table {
+        let error = at_its_turn(reviewed(), api(json!({})), api(change.clone())).unwrap_err();
+        assert!(error.code() == Code::PlanOutdated && error.message().contains(expected), "{error}");
+        // A guard of data lets all else happen.
+        let passes = at_its_turn(refusing_loss(&[]), api(json!({})), api(change.clone())).is_ok();
+        assert_eq!(passes, change.get("Jobs").is_none());
+    }
+}
+
+#[test]
+fn p34_data_is_lost_only_if_the_input_names_the_resource() {
+    let refused = |allowed: &str| {
+        let config = deploy(refusing_loss(&[allowed]), &["Api"]);
+        let deployed = json!({"Jobs": queue("a"), "News": topic(), "Stays": queue("b")});
+        let plan = plan(&config, vec![stack("Api", &deployed, &json!({"Stays": queue("b")}))]);
+        judge(&plan, &Surroundings::default()).refusals.len()
+    };
+    assert_eq!(["Jobs", "Api.Jobs", "Dev/Api/Jobs", "Stays", "Web.Jobs"].map(refused), [0, 0, 0, 1, 1]);
+}
+
+#[test]
+fn p34_an_update_is_tried_if_only_aws_knows_whether_it_replaces() {
+    let api = || stack("Api", &json!({"Db": database(7)}), &json!({"Db": database(14)}));
+    let refuses = |guards| at_its_turn(guards, api(), api()).unwrap().applies[0].refuses_replacement;
+    assert_eq!(
+        [refusing_loss(&[]), refusing_loss(&["Db"]), Guards::default()].map(refuses),
+        [true, false, false]
+    );
+    let config = deploy(refusing_loss(&[]), &["Api"]);
+    let view = json!(plan(&config, vec![api()]).views(&Surroundings::default())[0]);
+    assert_eq!(view["resources"][0]["refusesReplacement"], true);
+}
+
+#[test]
+fn a_later_stack_is_planned_with_the_parameter_that_an_earlier_one_writes() {
+    let token = Lookup::Token("{{resolve:ssm:/setting}}".into());
+    let seen_by_reader = |value: Value| {
+        let lookups = Lookups::before_others();
+        lookups.extend([(token.clone(), LookupResult::Text("off".into()))]);
+        let template = json!({"Resources": {"Jobs": queue("{{resolve:ssm:/setting}}")}});
+        let reader = stack_with("Api", record("Api", &json!({}), json!({})), &template, lookups);
+        let writer = stack(
+            "Flags",
+            &json!({"Flag": parameter("off")}),
+            &json!({"Flag": parameter(value), "News": topic()}),
+        );
+        let config = deploy(reviewed(), &["Flags", "Api"]);
+        let lookups = Lookups::before_others();
+        parameters::WrittenParameters::of(&plan(&config, vec![writer, reader])).apply(&key("Api"), &lookups);
+        (lookups.has(&token), lookups.get(token.clone()))
+    };
+    assert_eq!(seen_by_reader(json!("on")), (true, Some(LookupResult::Text("on".into()))));
+    assert_eq!(seen_by_reader(json!({"Ref": "News"})), (true, None));
+    assert_eq!(seen_by_reader(json!("off")), (false, None));
+}
+
+#[test]
+fn g13_a_replaced_resource_waits_for_its_readers_in_the_run() {
+    let config = deploy(Guards::default(), &["Store", "Front"]);
+    let awaits = |queue_name| {
+        let plan = plan(&config, vec![store(queue_name), front("the-orders")]);
+        let verdict = judge(&plan, &Surroundings::default());
+        verdict.stacks.get("Store/us-east-1").is_some_and(|stack| stack.awaits_dependents)
+    };
+    assert!(awaits("new") && !awaits("old"));
+}
+
+#[test]
+fn g13_readers_outside_of_the_run_are_named_and_refuse_nothing() {
+    let config = deploy(Guards::default(), &["Store"]);
+    let effects = |stack: UnplannedStack, held: Option<&str>| {
+        let plan = plan(&config, vec![stack]);
+        let stored = [extract("Front", reading("Store", held))];
+        let verdict = judge(&plan, &among(&stored));
+        assert_eq!(codes(&verdict), []);
+        let effects: Vec<_> =
+            plan.views(&among(&stored))[0].readers.iter().map(|reader| reader.effect).collect();
+        assert_eq!(verdict.stacks.values().flat_map(|stack| &stack.warnings).count(), effects.len());
+        assert_eq!(plan.questions(Timing::BeforeHandshake).all_records, !effects.is_empty());
+        effects
+    };
+    let with_outputs = |outputs: Value| {
+        let template = json!({"Resources": {"Orders": queue("old")}, "Outputs": outputs});
+        stack_with("Store", store("old").record, &template, Lookups::default())
+    };
+    for held in [Some("the-orders"), None] {
+        assert_eq!(effects(store("old"), held), []);
+        assert_eq!(effects(store("new"), held), [ReaderEffect::Loses]);
+        assert_eq!(effects(with_outputs(json!({})), held), [ReaderEffect::Loses]);
+        assert_eq!(
+            effects(with_outputs(json!({"Name": {"Value": "other"}})), held),
+            [ReaderEffect::Outdated]
+        );
+    }
+}
+
+#[test]
+fn g13_a_reader_follows_unless_it_has_the_value_or_the_output_is_gone() {
+    let config = deploy(Guards::default(), &["Store", "Front"]);
+    let left_alone =
+        |store, held| plan(&config, vec![store, with_reason(front(held), StackReason::Follower)]).left_alone;
+    assert!(left_alone(store("new"), "the-orders").is_empty());
+    assert!(left_alone(store("old"), "an-earlier-value").is_empty());
+    assert_eq!(left_alone(store("old"), "the-orders"), [(key("Front"), None)].into());
+    let without_output = stack("Store", &json!({}), &json!({"News": topic()}));
+    assert!(
+        left_alone(without_output, "the-orders")[&key("Front")].as_ref().unwrap().contains("cannot follow")
+    );
+}
+
+fn destroy_plan<'c>(config: &'c RunConfig, records: &[(&str, &Record)]) -> RunPlan<'c> {
+    let found = |(name, record): &(&str, &Record)| FoundStack {
+        key: key(name),
+        records: FoundRecords { root: Some((*record).clone()), ..FoundRecords::default() },
+        paths: Paths::new(),
+        open_calls: Vec::new(),
+    };
+    RunPlan::of_destroy(config, &Rules::default(), &account(), records.iter().map(found).collect()).unwrap()
+}
+
+#[test]
+fn g14_a_reader_refuses_an_expiry_and_no_other_destroy() {
+    let fields = json!({"outputs": {"Name": "the-orders"}, "deploy": {"stackId": "id", "expiresAt": 0}});
+    let record = record("Store", &json!({"Orders": queue("old")}), fields);
+    let stored = [extract("Front", reading("Store", Some("the-orders")))];
+    for (only_if_expired, expected) in [(false, vec![]), (true, vec![Code::StackHasActiveImportsError])] {
+        let conditions = DestroyConditions { only_if_expired, ..DestroyConditions::default() };
+        let config = config(Task::Destroy(DestroyTask { conditions, ..DestroyTask::default() }), &["Store"]);
+        let plan = destroy_plan(&config, &[("Store", &record)]);
+        assert_eq!(codes(&judge(&plan, &among(&stored))), expected);
+        assert_eq!(plan.views(&among(&stored))[0].readers[0].effect, ReaderEffect::Loses);
+        assert_eq!(plan.questions(Timing::BeforeHandshake).all_records, only_if_expired);
+    }
+}
+
+/// Moves all equal resources, and returns the mover with its records.
+fn moved(stacks: &[UnplannedStack]) -> Mover {
+    let mut mover = Mover::new(stacks).unwrap();
+    mover.is_auto = true;
+    loop {
+        let newcomers =
+            stacks.iter().flat_map(|stack| mover.evaluate(stack, &Imported::default()).unwrap().0);
+        if !mover.move_equal(&newcomers.collect::<Vec<_>>()) {
+            return mover;
+        }
+    }
+}
+
+fn renamed(deployed: &Value, wanted: &Value) -> [UnplannedStack; 2] {
+    [stack("New", &json!({}), wanted), with_reason(stack("Old", deployed, &json!({})), StackReason::Leaving)]
+}
+
+#[test]
+fn p33_moves_take_what_they_can_from_a_pruned_stack() {
+    let bus = |name: &str| json!({"Type": "AWS::Events::EventBus", "Properties": {"Name": name}});
+    let rule =
+        |bus: Value| json!({"Type": "AWS::Events::Rule", "Properties": {"Name": "all", "EventBusName": bus}});
+    let deployed = json!({"Jobs": queue("jobs"), "Bus": bus("Old-Bus"), "Rule": rule(json!("Old-Bus"))});
+    let wanted = json!({"Jobs": queue("jobs"), "Bus": bus("New-Bus"), "Rule": rule(json!({"Ref": "Bus"}))});
+    let moves = moved(&renamed(&deployed, &wanted)).moves;
+    // The old rule has to be deleted before the old bus, which only the old stack knows.
+    assert_eq!(moves.iter().map(|moved| moved.to.to_string()).collect::<Vec<_>>(), ["New.Jobs"]);
+}
+
+#[test]
+fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
+    let mut stacks =
+        renamed(&json!({"Jobs": queue("jobs"), "Key": topic()}), &json!({"Jobs": queue("jobs")}));
+    let mut jobs = stacks[1].record.resource("Jobs").unwrap();
+    jobs.set_dependencies(&["Key".to_owned()]);
+    stacks[1].record.put_resource("Jobs", jobs);
+    let [mut new, mut old] =
+        <[Record; 2]>::try_from(moved(&stacks).records().cloned().collect::<Vec<_>>()).unwrap();
+
+    let alone = config(Task::Destroy(DestroyTask::default()), &["New"]);
+    let around = Surroundings { partners: [(key("Old"), old.clone())].into(), ..Surroundings::default() };
+    assert_eq!(codes(&judge(&destroy_plan(&alone, &[("New", &new)]), &around)), [Code::CannotMove]);
+
+    let both = config(Task::Destroy(DestroyTask::default()), &["Old", "New"]);
+    let plan = destroy_plan(&both, &[("New", &new), ("Old", &old)]);
+    assert!(plan.questions(Timing::Ahead).partners.is_empty());
+    assert_eq!(codes(&judge(&plan, &Surroundings::default())), []);
+    let listed = ["Jobs".parse().unwrap()];
+    let retained = crate::plan::Retained { listed: &listed, all: false };
+    assert_eq!(taken_back(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
+
+    let moves = &plan.moves.decided;
+    changes::departures(&key("New"), &new, moves).into_iter().for_each(|change| change.apply(&mut new));
+    let in_transit = changes::in_transit(&key("New"), &new, moves);
+    changes::arrivals(&key("Old"), &old, &in_transit, moves)
+        .into_iter()
+        .for_each(|change| change.apply(&mut old));
+    let deletes = crate::plan::destroy(&key("Old"), &old, &crate::plan::Retained::default()).unwrap().deletes;
+    let steps: Vec<_> =
+        deletes.iter().map(|step| (step.id.as_str(), step.operation, step.needs.clone())).collect();
+    assert_eq!(
+        steps,
+        [("Jobs", Operation::Delete, vec![]), ("Key", Operation::Delete, vec!["Jobs".to_owned()])]
+    );
+}

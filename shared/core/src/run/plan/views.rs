@@ -1,0 +1,122 @@
+//! Shows the plan of a run. Text, Markdown, page, JSON, approval and the review event are all made from these views.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::{Deployment, RunPlan, StackReason, Surroundings, Work};
+use crate::name::{RecordKey, Region};
+use crate::plan::denying;
+use crate::plan::show::{self, AmbiguousMove, Around, KnownResources, MoveView, StackView};
+use crate::references::edges::{EdgeKind, Edges};
+use crate::references::scan;
+use crate::run::planning::moves::Move;
+
+impl Deployment {
+    /// Returns the exports that are shown with their consumers, because they change or go.
+    pub(super) fn shown_exports(&self) -> Vec<String> {
+        let difference = self.planned.difference();
+        difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect()
+    }
+
+    /// Returns the consumers of those exports as `Stack (region)`, by the names of the exports. An error is ignored here, because the
+    /// verdict has it.
+    fn consumers(&self, around: &Surroundings<'_>) -> BTreeMap<String, Vec<String>> {
+        let key = self.stack.key();
+        let names = self.shown_exports();
+        let mut found = BTreeMap::<String, Vec<String>>::new();
+        if names.is_empty() {
+            return found;
+        }
+        let scanned = scan::consumers(key, Some(&names), around.records.iter().copied());
+        for consumer in scanned.unwrap_or_default().consumers {
+            found.entry(consumer.export).or_default().push(consumer.key.to_string());
+        }
+        for importer in around.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
+            let name = format!("{} in CloudFormation", importer.key);
+            found.entry(importer.export.clone()).or_default().push(name);
+        }
+        found
+    }
+}
+
+impl RunPlan<'_> {
+    /// Returns a view of each stack, in their order.
+    pub fn views(&self, around: &Surroundings<'_>) -> Vec<StackView> {
+        let mut known = KnownResources::default();
+        let mut all_denying = BTreeSet::new();
+        for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
+            known.add(stack.record(), &stack.paths);
+            all_denying.extend(denying(stack.record()));
+        }
+        let known = Rc::new(known);
+        let edges = Edges::on_record(&around.records);
+        let mut views = Vec::new();
+        for stack in &self.stacks {
+            let mut shown = match &stack.work {
+                Work::Deploy(deployment) => self.around_deployment(deployment, around),
+                Work::Destroy(destruction) => {
+                    Around { account: Some(destruction.account.to_string()), ..Around::default() }
+                }
+            };
+            shown.paths.clone_from(&stack.paths);
+            shown.known = Rc::clone(&known);
+            shown.denying.clone_from(&all_denying);
+            shown.follows = stack.reason() == StackReason::Follower;
+            shown.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
+            shown.readers = self.affected_readers(stack, around);
+            if stack.reason().leaves() {
+                shown.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
+            }
+            let mut view = show::view(stack.plan(), &shown);
+            // Even a stack without resources loses its record.
+            view.changes |= stack.reason().leaves();
+            view.needs_saved_plan &= view.changes || stack.plan().has_steps();
+            views.push(view);
+        }
+        show::name_imports(&mut views);
+        show::mask_secrets(&mut views);
+        views
+    }
+
+    fn around_deployment(&self, deployment: &Deployment, around: &Surroundings<'_>) -> Around {
+        let Deployment { stack, planned } = deployment;
+        let key = stack.key();
+        let changes_exports =
+            !planned.difference().claims.is_empty() || !deployment.shown_exports().is_empty();
+        let moves = self.moves.decided.iter().filter(|moved| moved.leaves(key) || moved.enters(key));
+        let offered = self.moves.offered.iter().filter(|offer| offer.leaves(key));
+        let ambiguous = self.moves.ambiguities.iter().filter(|ambiguity| ambiguity.key == *key);
+        Around {
+            moves: moves.map(|moved| self.shown_move(moved)).collect(),
+            offered: offered.map(|offer| self.shown_move(offer)).collect(),
+            ambiguous: ambiguous
+                .map(|ambiguity| AmbiguousMove::new(&ambiguity.type_name, &ambiguity.from, &ambiguity.to))
+                .collect(),
+            importers: if changes_exports { self.importers_in(&key.region) } else { BTreeMap::new() },
+            unnamed_stage: stack.stack.inputs.config.unnamed_stage.clone(),
+            ..stack.around(planned, &deployment.consumers(around))
+        }
+    }
+
+    /// Returns a move with the construct paths of its two ends.
+    fn shown_move(&self, moved: &Move) -> MoveView {
+        let mut shown = moved.shown();
+        for (place, end) in [(&mut shown.from, &moved.from), (&mut shown.to, &moved.to)] {
+            let key = RecordKey::new(end.stack.clone(), moved.region.clone());
+            let stack = self.stacks.iter().find(|stack| *stack.key() == key);
+            place.path = stack.and_then(|stack| stack.paths.get(&end.logical_id)).cloned();
+        }
+        shown
+    }
+
+    /// Returns the stacks of the run that will import each export of a region.
+    fn importers_in(&self, region: &Region) -> BTreeMap<String, Vec<String>> {
+        let mut importers = BTreeMap::<String, Vec<String>>::new();
+        for Deployment { stack, .. } in self.deployments().filter(|it| it.stack.key().region == *region) {
+            for export in stack.own_reads.values().flat_map(|reads| reads.exports.keys()) {
+                importers.entry(export.clone()).or_default().push(stack.key().to_string());
+            }
+        }
+        importers
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides which stacks the schedule warns of, and which it destroys. Nobody sees the plan of such a destroy, so it never takes a
+//! stack from under another one (rule G14).
+
+use std::collections::BTreeSet;
+
+use crate::digest::Digest;
+use crate::input::execution::StartDestroy;
+use crate::name::RecordKey;
+use crate::references::edges::{Edges, Extract};
+use crate::references::export_state::lock_of;
+use crate::references::{readers, scan};
+use crate::state::Deploy;
+
+/// How long before its end a stack is warned of, and how often a destroy that has failed is tried again, in milliseconds.
+const DAY: i64 = 24 * 60 * 60 * 1000;
+/// How many seconds a destroy waits for other runs.
+const WAIT_IN_LINE: u32 = 600;
+/// How many characters the name of its run has.
+const NAME_LENGTH: usize = 31;
+
+/// Returns the stacks whose end is less than a day away.
+pub fn ending<'r>(records: &[Extract<'r>], now: i64) -> Vec<&'r RecordKey> {
+    let is_ending = |(_, record): &&Extract<'r>| {
+        record.is_ok_and(|record| record.expires_at.is_some_and(|end| end - DAY <= now))
+    };
+    records.iter().filter(is_ending).map(|(key, _)| *key).collect()
+}
+
+/// Whether a stack that has been warned of may go, as far as its own record says.
+pub fn is_over(deploy: &Deploy, now: i64) -> bool {
+    deploy.expires_at.is_some_and(|end| end <= now) && !deploy.termination_protection
+}
+
+/// Returns those of the stacks that are `over` which nothing needs any more. Each group is one run, and has several stacks only if
+/// these need each other in a circle. A stack that waits for another one goes with a later sweep.
+pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<BTreeSet<RecordKey>> {
+    let edges = Edges::on_record(records);
+    let mut groups = BTreeSet::new();
+    for key in over {
+        let mut group = edges.dependents([key]);
+        let is_circle =
+            group.iter().all(|other| over.contains(other) && edges.dependents([other]).contains(key));
+        group.insert(key.clone());
+        // An import may come from a stack under another name than its record says, which only the scan knows.
+        let is_imported = |member: &RecordKey| {
+            let found = scan::consumers(member, None, records.iter().copied());
+            found.map_or(true, |found| found.consumers.iter().any(|it| !group.contains(&lock_of(&it.key))))
+        };
+        if is_circle && readers::check_complete(key, records).is_ok() && !group.iter().any(is_imported) {
+            groups.insert(group);
+        }
+    }
+    groups
+}
+
+/// Returns the name and the input of the run that destroys a group. `end` is when the last of its stacks has expired. All sweeps of a
+/// day give the run the same name, and Step Functions starts it only once.
+pub fn destroy_of(group: &BTreeSet<RecordKey>, end: i64, now: i64) -> (String, StartDestroy) {
+    let regions: BTreeSet<_> = group.iter().map(|key| key.region.to_string()).collect();
+    let input = StartDestroy {
+        stacks: group.iter().map(|key| key.stack.to_string()).collect(),
+        region: if regions.len() == 1 { regions.into_iter().next() } else { None },
+        only_if_expired: true,
+        lock_wait_seconds: WAIT_IN_LINE,
+        started_by: "the schedule".to_owned(),
+        ..StartDestroy::default()
+    };
+    let stacks: Vec<String> = group.iter().map(ToString::to_string).collect();
+    let attempt = Digest::of(format!("{} {end} {}", stacks.join(" "), (now - end) / DAY).as_bytes());
+    (format!("expiry-{attempt}").chars().take(NAME_LENGTH).collect(), input)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{Code, Error};
+    use crate::references::edges::tests::key;
+    use crate::references::imports::Reads;
+    use crate::references::readers::tests::{extract, reading};
+    use crate::state::Dependency;
+
+    fn depending_on(stack: &str) -> Reads {
+        let dependency = Dependency { source_stack: stack.into(), source_region: "us-east-1".into() };
+        Reads { depends_on: [dependency].into(), ..Reads::default() }
+    }
+
+    fn groups(over: &[&str], stacks: Vec<(&str, Reads)>) -> Vec<String> {
+        let stored: Vec<_> = stacks.into_iter().map(|(name, reads)| extract(name, reads)).collect();
+        let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
+        let names =
+            |group: BTreeSet<RecordKey>| group.iter().map(|key| key.stack.as_str()).collect::<String>();
+        unused(&over.iter().copied().map(key).collect(), &records).into_iter().map(names).collect()
+    }
+
+    #[test]
+    fn g14_a_stack_does_not_expire_under_another_one() {
+        for reads in [reading("A", Some("x")), reading("A", None), depending_on("A")] {
+            let stacks = || vec![("A", Reads::default()), ("B", reads.clone()), ("C", Reads::default())];
+            assert_eq!(groups(&["A", "C"], stacks()), ["C"]);
+            assert_eq!(groups(&["A", "B"], stacks()), ["B"]);
+        }
+    }
+
+    #[test]
+    fn stacks_that_read_each_other_expire_together() {
+        let stacks = || vec![("A", reading("B", None)), ("B", reading("A", None))];
+        assert_eq!(groups(&["A", "B"], stacks()), ["AB"]);
+        assert_eq!(groups(&["A"], stacks()), [""; 0]);
+    }
+
+    #[test]
+    fn nothing_expires_while_a_record_cannot_be_read() {
+        let (own, record) = extract("A", Reads::default());
+        let (other, error) = (key("B"), Error::new(Code::InvalidState, "it is no JSON"));
+        assert!(unused(&[own.clone()].into(), &[(&own, Ok(&record)), (&other, Err(&error))]).is_empty());
+    }
+
+    #[test]
+    fn a_destroy_is_started_once_a_day() {
+        let name = |now| destroy_of(&[key("A")].into(), 1000, now).0;
+        assert_eq!(name(2000), name(DAY));
+        assert_ne!(name(2000), name(DAY + 1000));
+    }
+
+    #[test]
+    fn a_protected_stack_is_never_over() {
+        let deploy = |is_protected| Deploy {
+            expires_at: Some(5),
+            termination_protection: is_protected,
+            ..Deploy::default()
+        };
+        assert_eq!(
+            [is_over(&deploy(false), 4), is_over(&deploy(false), 5), is_over(&deploy(true), 9)],
+            [false, true, false]
+        );
+    }
+}

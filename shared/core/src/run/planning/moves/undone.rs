@@ -1,0 +1,60 @@
+//! A destroy of both stacks of an unfinished move first takes the move back.
+//!
+//! Until its new stack is deployed, a moved resource is built on resources of the old one, and others there are built on it. Only the
+//! old stack knows in which order they can go.
+
+use indexmap::IndexMap;
+
+use super::Move;
+use crate::name::RecordKey;
+use crate::plan::Retained;
+use crate::state::tree::parts;
+use crate::state::{PendingDelete, Record, ResourceLocation};
+
+/// Returns the moves that give resources back to their old stacks. `stacks` are all that are destroyed.
+pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
+    let mut moves: Vec<Move> = Vec::new();
+    for (old, record) in stacks {
+        for (left, to) in record.departures() {
+            let new = RecordKey::new(to.stack.clone(), old.region.clone());
+            let Some((_, there)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
+            let home = ResourceLocation { stack: old.stack.clone(), logical_id: left.logical_id.clone() };
+            let Some(from) = place_of(&left, &home, &to, there) else { continue };
+            // A resource to retain stays in AWS wherever it is now.
+            let is_retained = retained.all || retained.listed.iter().any(|id| names(id.as_str(), &to));
+            let physical_id = left.state.physical_id();
+            let is_known = moves.iter().any(|it| it.region == old.region && it.physical_id == physical_id);
+            if is_retained || is_known || record.view(&home.logical_id).is_some() {
+                continue;
+            }
+            moves.push(Move {
+                region: old.region.clone(),
+                from,
+                to: home,
+                type_name: left.state.resource_type().to_owned(),
+                physical_id: physical_id.to_owned(),
+                nested: IndexMap::new(),
+            });
+        }
+    }
+    moves
+}
+
+fn names(logical_id: &str, place: &ResourceLocation) -> bool {
+    logical_id == place.logical_id || logical_id == parts(&place.logical_id).1
+}
+
+/// Returns where a resource is that has left its stack, unless the new stack has been deployed with it.
+fn place_of(
+    left: &PendingDelete,
+    home: &ResourceLocation,
+    to: &ResourceLocation,
+    there: &Record,
+) -> Option<ResourceLocation> {
+    if !there.owns(&left.state) {
+        // It has never arrived, so nobody else would delete it.
+        return Some(home.clone());
+    }
+    let state = there.view(&to.logical_id).filter(|state| state.has_same_id(&left.state))?;
+    state.arrival().is_some_and(|arrival| !arrival.published).then(|| to.clone())
+}

@@ -1,0 +1,125 @@
+//! Decides which stacks have left an app, and which of them a deploy destroys. `docs/leaving.md` has the rules.
+
+use std::collections::BTreeSet;
+
+use crate::assembly::Selection;
+use crate::name::RecordKey;
+use crate::references::edges::Extract;
+use crate::state::Record;
+
+/// The stacks that an app with a name has now, and those of them that a run deploys.
+pub struct Pruning<'p> {
+    name: &'p str,
+    /// Whether the input asks for it. Otherwise a plan only names the stacks.
+    is_asked_for: bool,
+    app: &'p BTreeSet<RecordKey>,
+    /// The stacks that the run deploys from the app, each with its stage.
+    deployed: Vec<(RecordKey, &'p str)>,
+    /// The stacks that are in the run already, because their resources move.
+    move_sources: &'p BTreeSet<RecordKey>,
+}
+
+/// What becomes of a stack that has left the app.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Decision {
+    pub notice: String,
+    /// If it is destroyed, the stacks that have to be deployed before.
+    pub destroyed_after: Option<BTreeSet<RecordKey>>,
+}
+
+impl<'p> Pruning<'p> {
+    pub fn new(
+        name: &'p str,
+        is_asked_for: bool,
+        selection: &'p Selection,
+        move_sources: &'p BTreeSet<RecordKey>,
+    ) -> Self {
+        let stacks = selection.stacks.iter().map(|stack| (stack.key(), stack.stage.as_str()));
+        let deployed = stacks.filter(|(key, _)| !move_sources.contains(key)).collect();
+        Self { name, is_asked_for, app: &selection.app, deployed, move_sources }
+    }
+
+    /// Returns the stacks that seem to have left. Their records have the last word.
+    pub fn candidates<'r>(&self, records: &[Extract<'r>]) -> Vec<&'r RecordKey> {
+        // A stack without an environment goes to the region of the run. So a name that the app has counts in every region.
+        let present: BTreeSet<_> = self.app.iter().map(|key| &key.stack).collect();
+        let of_app =
+            records.iter().filter(|(_, record)| record.is_ok_and(|it| it.app.as_deref() == Some(self.name)));
+        let keys = of_app.map(|(key, _)| *key);
+        keys.filter(|key| !present.contains(&key.stack) && !self.move_sources.contains(*key)).collect()
+    }
+
+    /// Decides about a candidate, unless it belongs to another app by now.
+    pub fn decide(&self, key: &RecordKey, record: &Record) -> Option<Decision> {
+        let app = record.deploy()?.app.filter(|app| app.name == self.name)?;
+        let of_stage = self.deployed.iter().filter(|(_, stage)| *stage == app.stage);
+        let of_stage: BTreeSet<RecordKey> = of_stage.map(|(key, _)| key.clone()).collect();
+        let is_destroyed = self.is_asked_for && !of_stage.is_empty();
+        let outcome = if is_destroyed {
+            "it is destroyed".to_owned()
+        } else if of_stage.is_empty() {
+            format!(
+                "it stays, because no stack of its stage is deployed; `cdkdctl destroy {}` destroys it",
+                key.stack
+            )
+        } else {
+            "`--prune` destroys it".to_owned()
+        };
+        Some(Decision {
+            notice: format!("the app `{}` no longer has {key}: {outcome}", self.name),
+            destroyed_after: is_destroyed.then_some(of_stage),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::edges::tests::key;
+    use crate::references::extract::RecordReferences;
+    use crate::state::{AppMembership, Deploy};
+
+    fn record(app: &str, stage: &str) -> Record {
+        let mut record = Record::new(&key("Any"));
+        let app = Some(AppMembership { name: app.into(), stage: stage.into() });
+        record.set_deploy(&Deploy { stack_id: "id".into(), app, ..Deploy::default() });
+        record
+    }
+
+    fn with_pruning(is_asked_for: bool, test: impl FnOnce(Pruning<'_>)) {
+        let app = ["Dev-Api", "Prod-Api"].map(key).into();
+        let deployed = vec![(key("Dev-Api"), "Dev")];
+        test(Pruning {
+            name: "shop",
+            is_asked_for,
+            app: &app,
+            deployed,
+            move_sources: &[key("Renamed")].into(),
+        });
+    }
+
+    #[test]
+    fn only_stacks_of_the_app_whose_names_it_lacks_have_left() {
+        let elsewhere = RecordKey::parse("Dev-Api", "eu-west-1").unwrap();
+        let stacks =
+            [(key("Old"), "shop"), (key("Foreign"), "other"), (elsewhere, "shop"), (key("Renamed"), "shop")];
+        let stored = stacks.map(|(key, app)| (key, RecordReferences::of(&record(app, "Dev"))));
+        let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
+        with_pruning(true, |pruning| assert_eq!(pruning.candidates(&records), [&key("Old")]));
+    }
+
+    #[test]
+    fn a_stack_is_pruned_after_its_stage_if_that_is_deployed() {
+        with_pruning(true, |pruning| {
+            let after =
+                |app, stage| pruning.decide(&key("Old"), &record(app, stage)).map(|it| it.destroyed_after);
+            assert_eq!(after("shop", "Dev"), Some(Some([key("Dev-Api")].into())));
+            assert_eq!(after("shop", "Prod"), Some(None));
+            assert_eq!(after("other", "Dev"), None);
+        });
+        with_pruning(false, |pruning| {
+            let decision = pruning.decide(&key("Old"), &record("shop", "Dev")).unwrap();
+            assert!(decision.destroyed_after.is_none() && decision.notice.ends_with("`--prune` destroys it"));
+        });
+    }
+}

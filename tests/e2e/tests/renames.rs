@@ -1,0 +1,96 @@
+//! A stack leaves in one way: moves take what they can, and the rest is deleted.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, PARAMETER, QUEUE, Stack, setting, world};
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+use crate::lifecycle::resources::resource;
+use crate::moves::{auto, fill};
+
+fn queue() -> Value {
+    resource(QUEUE, &json!({ "VisibilityTimeout": 43 }))
+}
+
+#[test]
+fn p33_a_pruned_stack_gives_its_equal_resources_away_and_loses_the_rest() {
+    let world = world();
+    let old = Stack::with("PrunedOld", &json!({ "Jobs": queue(), "Rest": { "Type": QUEUE } }));
+    world.deploy_with(old, json!({ "appName": "renamed" })).output();
+    let [jobs, rest] = ["Jobs", "Rest"].map(|id| world.physical_id("PrunedOld", id));
+    let check = fill(&world, &jobs);
+
+    let input = json!({ "appName": "renamed", "prune": true, "moveResources": "auto" });
+    let run = world.deploy_with(Stack::with("PrunedNew", &json!({ "Jobs": queue() })), input);
+    assert_eq!(run.outcomes(), ["PrunedNew deployed", "PrunedOld destroyed"]);
+    check();
+    assert_eq!((world.queues("PrunedNew"), world.queue_lives(&rest)), (0, false));
+    world.destroy("PrunedNew");
+    assert!(!world.queue_lives(&jobs));
+}
+
+#[test]
+fn t16_a_stack_that_has_become_empty_goes_if_its_resources_move() {
+    let world = world();
+    world.deploy(Stack::with("EmptiedOld", &json!({ "Jobs": queue() })));
+    let jobs = world.physical_id("EmptiedOld", "Jobs");
+    let check = fill(&world, &jobs);
+    let app =
+        |resources: Value| [Stack::with("EmptiedOld", &json!({})), Stack::with("EmptiedNew", &resources)];
+
+    world.try_deploy(app(json!({ "Jobs": queue() }))).refused("InvalidTemplate");
+    world.deploy_with(app(json!({ "P": setting(&json!("x")) })), auto()).refused("CannotMove");
+    world.deploy_with(app(json!({ "Jobs": queue() })), auto()).output();
+    check();
+    assert_eq!(world.queues("EmptiedNew"), 0);
+    world.check_not_on_record("EmptiedOld");
+}
+
+#[test]
+fn p33_a_renamed_stack_gets_a_new_rule_on_the_bus_that_is_named_after_it() {
+    let world = world();
+    let app = |name: &str| {
+        let rule = json!({ "EventBusName": { "Ref": "Bus" }, "EventPattern": { "source": ["shop"] } });
+        let resources = json!({
+            "Bus": resource("AWS::Events::EventBus", &json!({ "Name": name })),
+            "Rule": resource("AWS::Events::Rule", &rule),
+            "Jobs": queue(),
+        });
+        Stack::with(name, &resources)
+    };
+    let rules = |bus: &str| {
+        let listed = world.aws.api().json(Json::Events, "ListRules", &json!({ "EventBusName": bus }));
+        listed.ok().map(|listed| listed["Rules"].as_array().map_or(0, Vec::len))
+    };
+    world.deploy(app("BusOld"));
+    let jobs = world.physical_id("BusOld", "Jobs");
+    let check = fill(&world, &jobs);
+
+    let run =
+        world.deploy_with(app("BusNew"), json!({ "moveResources": { "resources": { "BusOld": "BusNew" } } }));
+    assert_eq!(run.outcomes(), ["BusNew deployed", "BusOld destroyed"], "{}", run.outcome);
+    assert_eq!((rules("BusOld"), rules("BusNew")), (None, Some(1)));
+    check();
+}
+
+#[test]
+fn p33_both_stacks_of_an_unfinished_move_are_destroyed_together() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let other = || setting(&json!("stays"));
+    world.deploy(Stack::with("HalfFrom", &json!({ "Jobs": queue(), "Other": other() })));
+    let jobs = world.physical_id("HalfFrom", "Jobs");
+    world.fail(PARAMETER, "CREATE", "half-fails");
+    let failing = json!({ "Jobs": queue(), "Bad": setting(&json!("half-fails")) });
+    let app =
+        App::from([Stack::with("HalfFrom", &json!({ "Other": other() })), Stack::with("HalfTo", &failing)]);
+    world.deploy_with(app, auto()).refused("ProvisioningFailed");
+
+    for stack in ["HalfFrom", "HalfTo"] {
+        world.try_destroy(&[stack]).refused("CannotMove");
+    }
+    assert!(world.queue_lives(&jobs));
+    world.destroy_all(&["HalfFrom", "HalfTo"]);
+    assert!(!world.queue_lives(&jobs));
+    assert_eq!(world.parameters("HalfFrom"), [""; 0]);
+}

@@ -1,0 +1,134 @@
+//! Reads of outputs and `addDependency` count for the order of a run, for its plan and for following (rules G13, G14).
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use std::time::{Duration, Instant};
+
+use cdkd_e2e::{
+    App, Handler, PARAMETER, PATIENCE, QUEUE, Stack, World, producer, read, setting, success, world,
+};
+use cdkd_test_support::REGION;
+use serde_json::{Value, json};
+
+/// Returns a stack whose output `Url` names a queue. Another `queue` replaces it.
+fn store(name: &str, queue: &str) -> Stack {
+    let resource = json!({ "Type": QUEUE, "Properties": { "QueueName": format!("{name}-{queue}") } });
+    Stack::new(
+        name,
+        &json!({ "Resources": { "Q": resource }, "Outputs": { "Url": { "Value": { "Ref": "Q" } } } }),
+    )
+}
+
+fn reader(name: &str, source: &str) -> Stack {
+    Stack::with(name, &json!({ "P": setting(&read(source, "Url", Some(REGION))) }))
+}
+
+/// Whether the queue exists that the parameter of a reader names.
+fn is_served(world: &World, reader: &str) -> bool {
+    world.queue_lives(&world.held(reader))
+}
+
+#[test]
+fn g13_a_replaced_resource_stays_until_its_reader_in_the_run_has_the_new_one() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    world.deploy([store("WeakStore", "one"), reader("WeakFront", "WeakStore")]);
+    let old = world.held("WeakFront");
+
+    let front =
+        json!({ "P": setting(&read("WeakStore", "Url", None)), "Bad": setting(&json!("weak-fails")) });
+    let app = || [store("WeakStore", "two"), Stack::with("WeakFront", &front)];
+    world.fail(PARAMETER, "CREATE", "weak-fails");
+    world.try_deploy(app()).refused("ProvisioningFailed");
+    assert_eq!(world.held("WeakFront"), old);
+    assert!(world.queue_lives(&old));
+
+    world.deploy(app());
+    assert!(is_served(&world, "WeakFront") && !world.queue_lives(&old));
+}
+
+#[test]
+fn g13_readers_outside_of_the_run_are_named_and_follow_when_asked() {
+    let world = world();
+    world.deploy(store("NamedStore", "one"));
+    world.deploy(reader("NamedFront", "NamedStore"));
+    world.deploy(reader("NamedAbroad", "NamedStore").environment("aws://unknown-account/eu-west-1"));
+
+    let planned = world.deploy_with(store("NamedStore", "two"), json!({ "options": { "dryRun": true } }));
+    let readers = world.result(&planned)["shown"][0]["readers"].to_string();
+    assert!(readers.contains("NamedFront") && readers.contains("NamedAbroad"), "{readers}");
+    assert_eq!(planned.output().get("refusals"), None);
+
+    let old = world.held("NamedFront");
+    let followed =
+        world.deploy_with(store("NamedStore", "two"), json!({ "options": { "onExportChange": "follow" } }));
+    let mut outcomes = followed.outcomes();
+    outcomes.sort();
+    assert_eq!(outcomes, ["NamedAbroad deployed", "NamedFront deployed", "NamedStore deployed"]);
+    assert!(is_served(&world, "NamedFront") && !world.queue_lives(&old));
+
+    // A read refuses nothing that somebody has asked for.
+    let warnings = world.deploy(store("NamedStore", "three")).output()["warnings"].to_string();
+    assert!(warnings.contains("NamedFront") && warnings.contains("NamedAbroad"), "{warnings}");
+    assert!(!is_served(&world, "NamedFront"));
+    let warnings = world.destroy("NamedStore").output()["warnings"].to_string();
+    assert!(warnings.contains("NamedFront") && warnings.contains("NamedAbroad"), "{warnings}");
+}
+
+#[test]
+fn g14_a_stack_does_not_expire_under_a_reader_or_a_dependent_stack() {
+    let world = world();
+    let short = json!({ "expireIn": "1s" });
+    world.deploy_with(store("ExpiresRead", "one"), short.clone()).output();
+    world.deploy_with(producer("ExpiresNeeded", &[]), short).output();
+    world.deploy(reader("LastingReader", "ExpiresRead"));
+    world.deploy([producer("ExpiresNeeded", &[]), producer("LastingUser", &[]).after(&["ExpiresNeeded"])]);
+
+    for (stack, user) in [("ExpiresRead", "LastingReader"), ("ExpiresNeeded", "LastingUser")] {
+        let expire = || world.run("cdkd-destroy", &json!({ "stacks": [stack], "onlyIfExpired": true }));
+        let began = Instant::now();
+        // The schedule has to warn before the stack counts as expired.
+        let refused = loop {
+            world.aws.api().invoke("cdkd-save-state", &json!({ "action": "sweep" })).unwrap();
+            let run = expire();
+            if !matches!(run.outcome.error.as_deref(), Some("PlanOutdated" | "StackLocked")) {
+                break run;
+            }
+            assert!(began.elapsed() < PATIENCE, "{}", run.outcome);
+            std::thread::sleep(Duration::from_millis(200));
+        };
+        cdkd_e2e::says(&refused.refused("StackHasActiveImportsError"), &[user]);
+        assert_eq!(world.queues(stack), 1);
+    }
+    world.deploy_with(
+        [store("ExpiresRead", "one"), producer("ExpiresNeeded", &[])],
+        json!({ "expireIn": "never" }),
+    );
+}
+
+#[test]
+fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune() {
+    for (name, is_pruned) in [("FirstDestroyed", false), ("FirstPruned", true)] {
+        let world = world();
+        let [stays, base, user] = ["Stays", "Base", "User"].map(|part| format!("{name}{part}"));
+        let (api, url) = (world.aws.api().clone(), format!("{base}-one"));
+        // Like a handler in the other stack, this one works only while that is there.
+        let handler = Handler::new(&world, name, move |event| {
+            std::thread::sleep(Duration::from_secs(1));
+            let found = api.json(cdkd_test_support::Json::Sqs, "GetQueueUrl", &json!({ "QueueName": url }));
+            let status = if found.is_ok() { "SUCCESS" } else { "FAILED" };
+            Some(success(event, "one", &json!({ "Status": status, "Reason": "its stack is gone" })))
+        });
+        let made: Value = json!({ "Type": "Custom::Made", "Properties": { "ServiceToken": handler.token } });
+        let dependent = Stack::with(&user, &json!({ "Made": made })).after(&[&base]);
+        let app = App::from([producer(&stays, &[]), store(&base, "one"), dependent]);
+        world.deploy_with(app, json!({ "appName": name })).output();
+
+        if is_pruned {
+            world.deploy_with(producer(&stays, &[]), json!({ "appName": name, "prune": true })).output();
+        } else {
+            world.destroy_all(&[&base, &user]);
+        }
+        assert_eq!(handler.take(), ["Create", "Delete one"]);
+        assert_eq!(world.queues(&base), 0);
+    }
+}
