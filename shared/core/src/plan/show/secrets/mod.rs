@@ -8,7 +8,10 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
-use serde_json::{Map, Value};
+use indexmap::IndexMap;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
 
 pub use self::earlier::Plaintexts;
 use self::earlier::{EarlierSecrets, contains_secret};
@@ -17,7 +20,9 @@ use super::differences::Difference;
 use super::stack_view::StackView;
 use crate::plan::rights::RightChange;
 use crate::plan::{Operation, Plan, Step};
+use crate::run::steps::resolve::PlanDocument;
 use crate::state::ResourceState;
+use crate::state::field::convert;
 
 /// The settings of a stack that have values of the app.
 const SETTINGS_WITH_VALUES: [&str; 2] = ["Parameters.", "Tags."];
@@ -40,10 +45,48 @@ pub fn mask_secrets(views: &mut [StackView]) {
 /// Masks the same values in the steps of a run's plans. Such plans are only for the documents of a dry run: they can neither be
 /// carried out nor be compared with their records any more.
 pub fn mask_earlier_secrets(plans: &mut [Plan]) {
+    let steps = plans.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
+    mask_steps(&mut steps.collect::<Vec<_>>());
+}
+
+/// Masks the documents of a dry run as a whole. Besides their steps, outputs and imports may repeat a value on record, because
+/// an attribute keeps that value until its resource is updated.
+pub fn mask_plan_documents(documents: &mut [PlanDocument]) {
+    for document in &mut *documents {
+        for found in document.applies.iter().map(of_step) {
+            for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {
+                found.mask(&mut output.value);
+            }
+        }
+    }
+    let steps = documents.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
+    let plaintexts = mask_steps(&mut steps.collect::<Vec<_>>());
+    if plaintexts.is_empty() {
+        return;
+    }
+    for document in documents {
+        for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {
+            plaintexts.mask(&mut output.value);
+        }
+        mask_as_json(&mut document.imports, &plaintexts);
+        mask_as_json(&mut document.parameters, &plaintexts);
+        mask_as_json(&mut document.lookups, &plaintexts);
+    }
+}
+
+/// Masks a part of a document. It is left empty if a mask hits a name in it, which then is no valid one.
+fn mask_as_json<T: Serialize + DeserializeOwned + Default>(part: &mut T, plaintexts: &Plaintexts) {
+    let mut value = json!(part);
+    plaintexts.mask(&mut value);
+    *part = convert(&value).unwrap_or_default();
+}
+
+/// Masks the steps of all stacks of a run, and returns what has to be masked elsewhere.
+fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     let mut plaintexts = Plaintexts::default();
-    let steps = || plans.iter().flat_map(Plan::steps);
-    let successors: Vec<Step> = steps().filter(|step| contains_secret(&step.desired)).cloned().collect();
-    for step in plans.iter_mut().flat_map(steps_mut) {
+    let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
+    let successors: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
+    for step in &mut *steps {
         let mut found = of_step(step);
         plaintexts.extend(&found.everywhere);
         // A resource that goes may come again with a secret: under another id, or as the replacement of an earlier run.
@@ -63,15 +106,16 @@ pub fn mask_earlier_secrets(plans: &mut [Plan]) {
         }
     }
     if plaintexts.is_empty() {
-        return;
+        return plaintexts;
     }
-    for step in plans.iter_mut().flat_map(steps_mut) {
+    for step in steps {
         change_state(step, &|value| plaintexts.mask(value));
         plaintexts.mask(&mut step.desired);
         if let Some(identifier) = &mut step.identifier {
             plaintexts.mask_text(identifier);
         }
     }
+    plaintexts
 }
 
 /// Masks a new view as far as its own plan tells. The view keeps what [`mask_secrets`] has to mask in the other ones.
@@ -103,10 +147,6 @@ pub(super) fn mask_imported(view: &mut StackView, unnamed: &StackView) {
         view.plaintexts.extend(&found.everywhere);
     }
     mask_outputs(view);
-}
-
-fn steps_mut(plan: &mut Plan) -> impl Iterator<Item = &mut Step> {
-    plan.applies.iter_mut().chain(&mut plan.deletes)
 }
 
 fn of_step(step: &Step) -> EarlierSecrets {

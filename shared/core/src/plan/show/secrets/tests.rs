@@ -8,6 +8,7 @@ use crate::plan::show::{
     Around, Exported, Published, Remarks, differences, markdown, name_imports, page, report, view,
 };
 use crate::references::imported::later_value;
+use crate::run::steps::resolve::PlannedOutput;
 
 const REFERENCE: &str = "{{resolve:secretsmanager:db:SecretString:password}}";
 const PASSWORD: &str = "Tr0ub4dor-and-3";
@@ -155,6 +156,21 @@ fn the_document_of_a_resource_that_comes_again_under_another_id_is_masked() {
     let mut plans = [renamed];
     mask_earlier_secrets(&mut plans);
     assert_eq!(plans[0].deletes[0].before.as_ref().unwrap().properties(), &json!({ "Password": "***" }));
+}
+
+#[test]
+fn an_output_that_repeats_the_value_on_record_is_masked_in_the_document() {
+    let plan = update(json!({ "Value": PASSWORD }), &json!({ "Value": REFERENCE }));
+    let output = PlannedOutput {
+        value: json!(format!("db://{PASSWORD}@host")),
+        output: "Url".to_owned(),
+        export: false,
+    };
+    let mut documents = [PlanDocument::new("execution", plan, None)];
+    documents[0].outputs = Some(IndexMap::from([("Url".to_owned(), output)]));
+    mask_plan_documents(&mut documents);
+    let text = json!(documents).to_string();
+    assert!(text.contains("db://***@host") && !text.contains(PASSWORD), "{text}");
 }
 
 /// One level of what surrounds a secret. Most of these change together with it.
