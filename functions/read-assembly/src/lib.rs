@@ -315,7 +315,7 @@ async fn task(
             AssemblySource::CloudFormation => Occasion::Adopt,
             AssemblySource::History(_) => Occasion::Rollback,
         },
-        claims: input.claims(),
+        claims: input.claims.clone(),
         pending_outputs: input.pending_outputs.clone(),
         refusals: causes,
         ..DeployTask::default()

@@ -38,6 +38,7 @@ pub struct DeployInput {
     /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
     pub forget: Vec<LogicalId>,
     pub moves: MoveResources,
+    pub claims: Claims,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
 }
@@ -55,9 +56,11 @@ impl Claims {
     /// How many characters of each are kept.
     const LONGEST: usize = 200;
 
-    fn new(started_by: &str, commit: Option<&str>) -> Self {
-        let shortened = |text: &str| text.chars().take(Self::LONGEST).collect();
-        Self { started_by: shortened(started_by), commit: shortened(commit.unwrap_or_default()) }
+    /// Takes them from the input itself, because `startedBy` may have any type.
+    fn of(input: &Value) -> Self {
+        let text =
+            |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
+        Self { started_by: text("startedBy"), commit: text("commit") }
     }
 }
 
@@ -168,10 +171,6 @@ impl DeployInput {
         Expiry::parse(self.expire_in.as_deref()?).ok()
     }
 
-    pub fn claims(&self) -> Claims {
-        Claims::new(&self.started_by, self.commit.as_deref())
-    }
-
     /// Leaves out the stacks that are not wanted, with their parameters.
     pub fn retain_stacks(&mut self, is_wanted: impl Fn(&str) -> bool) {
         let left_out: Vec<String> = self.stacks.extract_if(.., |name| !is_wanted(name)).collect();
@@ -214,6 +213,7 @@ impl DeployInput {
             },
             forget: logical_ids(form, "forget", &given.forget)?,
             moves: given.move_resources.clone().unwrap_or_default(),
+            claims: Claims::of(input),
             given,
             warnings,
         };
@@ -384,7 +384,7 @@ impl DestroyInput {
                 allow_data_loss: given.allow_data_loss,
                 only_if_expired: given.only_if_expired,
             },
-            claims: Claims::new(input["startedBy"].as_str().unwrap_or_default(), input["commit"].as_str()),
+            claims: Claims::of(input),
             lock_wait_seconds: given.lock_wait_seconds,
             dry_run: given.dry_run,
             warnings,

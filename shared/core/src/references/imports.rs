@@ -322,6 +322,7 @@ mod tests {
         let cfn = CfnImport { export_name: "V".into(), source_region: "us-east-1".into() };
         let now = Reads {
             output_reads: [read("B"), read("A")].into(),
+            read_values: ["A", "B"].map(|name| (read(name).id(), ["digest".to_owned()].into())).into(),
             cfn_imports: [cfn].into(),
             ..reads(&[("X", "P")])
         };

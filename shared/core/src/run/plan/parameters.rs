@@ -7,9 +7,8 @@ use super::{RunPlan, StackPlan};
 use crate::name::RecordKey;
 use crate::plan::{Operation, Step};
 use crate::references::edges::Edges;
+use crate::resource_types::facts;
 use crate::template::{Lookup, LookupResult, Lookups};
-
-const PARAMETER: &str = "AWS::SSM::Parameter";
 
 /// For each stack, the values that its lookups will have when its turn comes. `None` stands for one that only the deploy will tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,15 +59,13 @@ impl WrittenParameters {
 
 /// Returns the name of the parameter that a step changes, with its new value if that is certain.
 fn value_of<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<String>)> {
+    let name_property = facts(&step.type_name).parameter_name?;
     // A parameter that does not exist yet counts as unknown anyway.
-    let before = step
-        .before
-        .as_ref()
-        .filter(|_| step.type_name == PARAMETER && step.operation == Operation::Update)?;
+    let before = step.before.as_ref().filter(|_| step.operation == Operation::Update)?;
     if before.properties()["Value"] == step.desired["Value"] {
         return None;
     }
-    let name = step.desired["Name"].as_str()?;
+    let name = step.desired[name_property].as_str()?;
     let value = stack.deployment()?.stack.certain_text(stack.plan(), &step.id, "Value");
     Some((name, value))
 }

@@ -46,7 +46,7 @@ impl Deployer {
         match &input.app_name {
             _ if !input.stacks.is_empty() => Self::Anybody,
             Some(name) => Self::App(name.clone()),
-            None => Self::Caller(input.claims().started_by),
+            None => Self::Caller(input.claims.started_by.clone()),
         }
     }
 

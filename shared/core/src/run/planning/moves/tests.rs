@@ -310,8 +310,9 @@ fn p33_a_former_stack_loses_only_what_the_mapping_gives_up() {
     assert_eq!(rename(deployed.clone(), json!({"Old.Jobs": "New.Jobs", "Old.News": "New.News"})), both);
     assert_eq!(rename(json!({"Jobs": queue(2), "News": topic("new")}), whole()), both);
     assert_eq!(rename(json!({"Work": queue(1)}), whole()), "Old.Jobs New.Work");
+    assert_eq!(rename(deployed.clone(), json!({"Old.Jobs": "New.Jobs"})), both);
     for (wanted, resources, why) in [
-        (deployed.clone(), json!({"Old.Jobs": "New.Jobs"}), "does not list `News`"),
+        (json!({"Jobs": queue(1)}), json!({"Old.Jobs": "New.Jobs"}), "does not list `News`"),
         (json!({"News": topic("old")}), whole(), "--allow-data-loss Old.Jobs"),
         (json!({"Other": topic("other")}), whole(), "takes over none of"),
     ] {
