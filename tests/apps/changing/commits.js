@@ -9,7 +9,7 @@ const STAGES = ["Dev", "Prod"];
 /** How many edits a commit has at most. */
 const SIZE = 8;
 
-const firstCommit = () => ({ edits: [], states: Object.fromEntries(STAGES.map((stage) => [stage, firstState()])) });
+const firstCommit = () => ({ edits: [], states: Object.fromEntries(STAGES.map((stage) => [stage, firstState(stage)])) });
 const emptyCommit = (history) => ({ edits: [], states: history.at(-1).states });
 const editOf = (name) => EDITS[name.split("@")[0]];
 

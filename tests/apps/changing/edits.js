@@ -9,6 +9,7 @@
 //   solo                  is true if it is a commit of its own
 //   alone                 names the stack that is deployed without the others: `data`, `api` or `web`
 //   hint                  says that CloudFormation would refuse that, and which part of the hint is followed
+//   follow                is true if that stack is deployed with `--update-consumers`
 
 const edit = (apply, when, rest) => ({ apply, when, ...rest });
 const next = (field, when) => edit((state) => (state[field] += 1), when);
@@ -20,7 +21,7 @@ const alone = (stack, base, hint) => ({ ...base, solo: true, alone: stack, hint 
 
 const addRoute = edit((state) => state.routes.push(`GET /offers${++state.routesMade}`));
 const stopUsingExport = edit((state) => delete state.announces, (state) => state.announces && !state.weak);
-const stackNames = (state) => [state.dataStack, state.apiStack, state.webStack].join();
+const stackNames = (state) => [state.dataStack, state.apiStack, state.webStack, state.linked].join();
 
 /** Returns an edit that gives a stage another state as a whole, which `source` finds. */
 function copyOf(source, rest) {
@@ -30,6 +31,9 @@ function copyOf(source, rest) {
   };
   return edit(apply, (state, others) => source(others) && stackNames(source(others)) === stackNames(state), { first: true, ...rest });
 }
+
+/** Returns a state with the kind of references that another one has, so that one stage keeps each kind. */
+const withReferencesOf = (other, { weak: _, ...state }) => (other.weak ? { ...state, weak: true } : state);
 
 module.exports = {
   // Functions
@@ -84,6 +88,7 @@ module.exports = {
   "remove-index": off("index"),
   "change-expiry": swap("expiry", true, undefined),
   "change-table-key": next("sessionKey"),
+  "replace-read-table": next("ordersKey"),
   "add-table": on("audit"),
   "remove-table": off("audit"),
   "add-table-here-remove-it-there": edit(
@@ -123,8 +128,12 @@ module.exports = {
   "change-outputs": swap("output", true, undefined),
   "add-tag": on("tagged"),
   "remove-tag": off("tagged"),
-  "weaken-references": on("weak"),
-  "strengthen-references": off("weak"),
+  "swap-references": { ...edit((state) => (state.weak ? delete state.weak : (state.weak = true))), everywhere: true },
+
+  // Two stacks that only `addDependency` links
+  "add-linked-stacks": on("linked"),
+  "change-linked-resource": next("welcome", (state) => state.linked),
+  "remove-linked-stacks": off("linked"),
 
   // Renames
   "rename-function": swap("handlerId", "Handler", "Backend"),
@@ -147,14 +156,15 @@ module.exports = {
   "move-function": swap("workerIn", "web", "api"),
   "move-parameter": swap("settingIn", "nested", "web"),
 
-  // One stack alone, while others import from it
+  // One stack alone, while others import or read from it
   "add-route-alone": alone("api", addRoute),
   "new-code-alone": alone("api", next("code")),
   "remove-bucket-policy-alone": alone("data", off("reportsPolicy")),
   "retire-export-alone": alone("data", stopUsingExport, "--retire-exports"),
   "remove-export-alone": alone("data", stopUsingExport, "cdkdctl destroy"),
+  "replace-read-table-alone": { ...alone("data", next("ordersKey")), follow: true },
 
   // Whole states
   "go-back": copyOf(({ earlier, stage }) => earlier?.[stage], { everywhere: true }),
-  "promote-to-prod": copyOf(({ before }) => before.Dev, { everywhere: true }),
+  "promote-to-prod": copyOf(({ before, stage }) => withReferencesOf(before[stage], before.Dev), { everywhere: true }),
 };

@@ -1,8 +1,10 @@
-// One stage of a shop, built from a state that `edits.js` changes. CDK exports by itself what crosses stacks.
+// One stage of a shop, built from a state that `edits.js` changes. CDK passes on by itself what crosses stacks.
 //
 //   Data  tables, buckets, queues, a topic and a secret
 //   Api   a function with a layer and an alias, behind a REST API
 //   Web   a website, a worker, a state machine, a custom resource and a nested stack
+//
+// Some states have two more stacks, which only `addDependency` links: Hooks has a handler, and Setup has its custom resource.
 
 const fs = require("fs");
 const path = require("path");
@@ -13,20 +15,24 @@ const { Duration, RemovalPolicy } = cdk;
 const { Construct } = require("constructs");
 
 /** Returns the state of a stage before the first edit. A setting that is absent is off. */
-const firstState = () => ({
+const firstState = (stage) => ({
+  ...(stage === "Dev" ? { weak: true } : {}),
   dataStack: "Data", apiStack: "Api", webStack: "Web",
   ordersId: "Orders", uploadsId: "Uploads", failedId: "Failed", topicId: "News", secretId: "Token",
   handlerId: "Handler", apiId: "Rest", flowId: "Flow", seedId: "Seed", settingId: "Setting",
   sessionsIn: "data", scratchIn: "data", workerIn: "web", settingIn: "nested", samIn: "web",
-  code: 1, layer: 1, greeting: 1, workerCode: 1, page: 1, seed: 1, seedCode: 1, samCode: 1, setting: 1, sessionKey: 1,
+  code: 1, layer: 1, greeting: 1, workerCode: 1, page: 1, seed: 1, seedCode: 1, samCode: 1, setting: 1, sessionKey: 1, ordersKey: 1, welcome: 1,
   memory: 128, runtime: "PYTHON_3_12", visibility: 60, batch: 5, stageName: "v1", suffix: ".jpg",
   routes: ["GET /orders"], routesMade: 0, scratch: "emptied", reportsPolicy: true, announces: true, readsSecret: true,
 });
 
+// An update fails if the table that the resource had is gone. So the old table has to outlive its readers' updates.
 const SEED_HANDLER = `import boto3, cfnresponse, uuid
 def handler(event, context):
     name = event.get('PhysicalResourceId') or f'/seeds/{uuid.uuid4()}'
     try:
+        if 'Table' in event.get('OldResourceProperties', {}):
+            boto3.client('dynamodb').describe_table(TableName=event['OldResourceProperties']['Table'])
         if event['RequestType'] == 'Delete':
             boto3.client('ssm').delete_parameter(Name=name)
         else:
@@ -38,6 +44,8 @@ def handler(event, context):
 
 const handlerCode = (number) => `import json, os, release
 def handler(event, context):
+    if event.get('ask') == 'tables':
+        return {'orders': os.environ['ORDERS'], 'sessions': os.environ['SESSIONS']}
     answer = f"code ${number}, layer {release.NUMBER}, greeting {os.environ['GREETING']}"
     return {'statusCode': 200, 'body': answer}
 `;
@@ -62,8 +70,8 @@ class Shop extends cdk.Stage {
   /** `sources` is a folder for the files of assets. */
   constructor(app, id, state, sources) {
     super(app, id);
-    // With weak references, which `cdk init` chooses, stacks read each other's outputs, and export nothing.
-    this.node.setContext("@aws-cdk/core:defaultCrossStackReferences", state.weak ? "weak" : "strong");
+    // The recommended flags make references weak: stacks read each other's outputs, and export nothing.
+    if (!state.weak) this.node.setContext("@aws-cdk/core:defaultCrossStackReferences", "strong");
     this.state = state;
     this.folderOf = (files) => folderOf(sources, files);
     this.stacks = Object.fromEntries(["data", "api", "web"].map((role) => [role, new cdk.Stack(this, state[`${role}Stack`])]));
@@ -72,13 +80,14 @@ class Shop extends cdk.Stage {
     this.addData(state, this.stacks.data);
     this.addApi(state, this.stacks.api);
     this.addWeb(state, this.stacks.web);
+    this.linkedStacks = state.linked ? this.addLinkedStacks(state) : [];
     if (state.tagged) cdk.Tags.of(this).add("team", "shop");
   }
 
   addData(state, stack) {
     const { stores } = this;
     const scope = state.ordersWrapped ? new Construct(stack, "Storage") : stack;
-    stores.orders = table(scope, state.ordersId, "id", { timeToLiveAttribute: state.expiry ? "expires" : undefined });
+    stores.orders = table(scope, state.ordersId, `order${state.ordersKey}`, { timeToLiveAttribute: state.expiry ? "expires" : undefined });
     if (state.index) stores.orders.addGlobalSecondaryIndex({ indexName: "byCustomer", partitionKey: key("customer") });
     stores.sessions = table(this.stacks[state.sessionsIn], "Sessions", `session${state.sessionKey}`);
     if (state.audit) stores.audit = table(stack, "Audit", "entry");
@@ -175,10 +184,12 @@ class Shop extends cdk.Stage {
 
     const seeder = new lambda.Function(stack, "Seeder", inline(`${SEED_HANDLER}# Release ${state.seedCode}\n`));
     seeder.addToRolePolicy(new iam.PolicyStatement({ actions: ["ssm:PutParameter", "ssm:DeleteParameter"], resources: ["*"] }));
+    seeder.addToRolePolicy(new iam.PolicyStatement({ actions: ["dynamodb:DescribeTable"], resources: ["*"] }));
     const roles = [seeder.role, ...(state.policyShared ? [worker.role] : [])];
     new iam.Policy(stack, "Metrics", { roles, statements: [new iam.PolicyStatement({ actions: ["cloudwatch:PutMetricData"], resources: ["*"] })] });
     if (!state.unseeded) {
-      const properties = { Value: cdk.Fn.join(" ", [`${state.seed}`, this.stores.orders.tableName]) };
+      const { tableName } = this.stores.orders;
+      const properties = { Value: cdk.Fn.join(" ", [`${state.seed}`, tableName]), Table: tableName };
       new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties }).node.addDependency(seeder);
     }
 
@@ -192,11 +203,31 @@ class Shop extends cdk.Stage {
     if (state.sam) {
       new cdk.aws_sam.CfnFunction(state.samIn === "nested" ? nested : stack, "Report", {
         runtime: "python3.13", handler: "index.handler", inlineCode: `def handler(event, context): return ${state.samCode}`,
-        autoPublishAlias: "live", environment: { variables: { REPORTS: "daily" } },
+        autoPublishAlias: "live", environment: { variables: { REPORTS: "daily", ORDERS: this.stores.orders.tableName } },
         policies: [{ dynamoDbReadPolicy: { tableName: this.stores.orders.tableName } }],
       });
     }
     if (state.output) new cdk.CfnOutput(stack, "WorkerName", { value: worker.functionName });
+  }
+
+  /** Returns two stacks that share no value. The custom resource knows its handler only by a fixed name. */
+  addLinkedStacks(state) {
+    const [hooks, setup] = ["Hooks", "Setup"].map((id) => new cdk.Stack(this, id));
+    const functionName = `hook-of-${this.stageName}`;
+    const statement = new iam.PolicyStatement({ actions: ["ssm:PutParameter", "ssm:DeleteParameter"], resources: ["*"] });
+    const role = new iam.Role(hooks, "Role", {
+      assumedBy: new iam.ServicePrincipal("lambda.amazonaws.com"),
+      inlinePolicies: { seeds: new iam.PolicyDocument({ statements: [statement] }) },
+    });
+    new lambda.CfnFunction(hooks, "Hook", {
+      functionName, role: role.roleArn, runtime: "python3.13", handler: "index.handler", timeout: 30, code: { zipFile: SEED_HANDLER },
+    });
+    const serviceToken = setup.formatArn({
+      service: "lambda", resource: "function", resourceName: functionName, arnFormat: cdk.ArnFormat.COLON_RESOURCE_NAME,
+    });
+    new cdk.CustomResource(setup, "Welcome", { serviceToken, properties: { Value: `welcome ${state.welcome}` } });
+    setup.addDependency(hooks);
+    return [hooks, setup];
   }
 }
 

@@ -48,7 +48,7 @@ function describeStore(construct) {
 function describeStage(shop) {
   const { state } = shop;
   return {
-    digest: digest(Object.values(shop.stacks).map((stack) => [stack.stackName, templateOf(stack)])),
+    digest: digest([...Object.values(shop.stacks), ...shop.linkedStacks].map((stack) => [stack.stackName, templateOf(stack)])),
     alias: addressOf(shop.alias),
     answer: `code ${state.code}, layer ${state.layer}, greeting ${state.greeting}`,
     api: addressOf(shop.api),
@@ -86,7 +86,7 @@ const commits = history.map(({ edits, states }, number) => {
   app.synth();
   const pairs = earlier?.map((before, at) => [before, shops[at]]) ?? [];
   const changed = pairs.filter(([before, after]) => digest(before.state) !== digest(after.state));
-  const { alone, hint } = edits.length === 1 ? editOf(edits[0]) : {};
+  const { alone, hint, follow } = edits.length === 1 ? editOf(edits[0]) : {};
   earlier = shops;
   return {
     edits,
@@ -96,6 +96,8 @@ const commits = history.map(({ edits, states }, number) => {
     mapping: Object.fromEntries(changed.flatMap(([before, after]) => mappingOf(before, after))),
     alone: alone ? changed.map(([, shop]) => shop.stacks[alone].node.path) : [],
     hint,
+    updatesConsumers: follow ?? false,
+    prunes: changed.some(([before, after]) => before.linkedStacks.length > after.linkedStacks.length),
   };
 });
 console.log(JSON.stringify(commits));

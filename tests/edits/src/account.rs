@@ -21,6 +21,8 @@ rm -rf "$2" && cp -al "$(cat commit)" "$2"
 
 /// The name of the mapping file in the folder of the app.
 pub const MAPPING: &str = "moves.json";
+/// The name of the app, without which no stack can be pruned.
+pub const APP_NAME: &str = "shop";
 
 pub struct Account {
     aws: LocalAws,
@@ -50,7 +52,8 @@ impl Account {
     fn start_with(options: &Options) -> Result<Self> {
         let mut account = Self { aws: LocalAws::start(options)?, ignored: Ignored::new() };
         account.aws.change_settings(&json!({ "s3_settling": 0 }))?;
-        account.write("cdk.json", r#"{"app": "node app.js", "watch": {"include": "commit"}}"#)?;
+        let settings = json!({ "app": "node app.js", "appName": APP_NAME, "watch": { "include": "commit" } });
+        account.write("cdk.json", &settings.to_string())?;
         let cdk = account.write("node_modules/.bin/cdk", CDK)?;
         fs::set_permissions(cdk, fs::Permissions::from_mode(0o755)).map_err(|error| error.to_string())?;
         account.run(&["bootstrap", REGION])?;

@@ -43,6 +43,7 @@ impl fmt::Display for Wanted {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Commit {
     pub edits: Vec<String>,
     pub assembly: PathBuf,
@@ -55,6 +56,10 @@ pub(crate) struct Commit {
     pub alone: Vec<String>,
     /// The part of the hint that is followed, if CloudFormation would refuse to deploy these stacks alone.
     pub hint: Option<String>,
+    /// Whether the consumers and readers of these stacks have to follow them.
+    pub updates_consumers: bool,
+    /// Whether the app has lost a stack.
+    pub prunes: bool,
 }
 
 /// What the app says about a stage. An address is `Stack.LogicalId`.

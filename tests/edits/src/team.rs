@@ -50,6 +50,8 @@ impl Team {
         self.output.clear();
         let mut arguments = commit.alone.clone();
         arguments.extend((!arguments.is_empty()).then(|| "--exclusively".to_owned()));
+        arguments.extend(commit.updates_consumers.then(|| "--update-consumers".to_owned()));
+        arguments.extend(commit.prunes.then(|| "--prune".to_owned()));
         let mut faults = self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?;
         if commit.hint.is_some() {
             faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);

@@ -8,7 +8,9 @@ const COMMITS: &[&str] = &[
     "new-layer@Dev,add-method@Dev,revoke-secret@Dev,move-table@Dev,rename-bucket@Dev",
     "new-code,add-route,add-table-here-remove-it-there,remove-bucket@Dev",
     "rename-data-stack@Dev",
-    "share-policy@Dev,add-sam-function@Dev",
+    "share-policy@Dev,add-sam-function@Dev,add-linked-stacks@Dev",
+    "replace-read-table,remove-linked-stacks@Dev",
+    "replace-read-table-alone@Dev",
     "new-code,rename-table@Dev,new-sam-code@Dev",
     "go-back",
 ];

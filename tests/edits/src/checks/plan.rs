@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::Result;
-use crate::account::{Account, Snapshot};
+use crate::account::{APP_NAME, Account, Snapshot};
 use crate::history::Commit;
 use crate::inventory::{Id, id_of, items, text};
 
@@ -144,6 +144,6 @@ fn not_done(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Vec<String> {
 }
 
 pub fn check_nothing_is_left(account: &Account, commit: &Commit) -> Result<()> {
-    account.run(&["plan", &commit.assembly.to_string_lossy(), "--fail"])?;
+    account.run(&["plan", &commit.assembly.to_string_lossy(), "--app-name", APP_NAME, "--fail"])?;
     account.run(&["drift", "--fail"]).map(drop)
 }
