@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{Stack, World, import, says, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_e2e::{Gate, Stack, World, import, says, world};
+use cdkd_fault_proxy::{Rule, When};
 use serde_json::{Value, json};
 
 use crate::followers::{follow, lives, queue};
@@ -105,4 +105,16 @@ fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue
     follow(&world, queue("Pinned", "pinned-three")).output();
     assert_eq!(live(&world, "pinned"), "2 pinned-three");
     assert!(!lives(&world, "pinned-two"));
+
+    // Somebody publishes the changed function first. That must not make the older version count as current.
+    let gate = Gate::new(&world, Rule::on("lambda", "ListVersionsByFunction"), When::Before);
+    let following = json!({ "options": { "onExportChange": "follow" } });
+    let execution = world.start_deploy(queue("Pinned", "pinned-four"), following);
+    gate.wait();
+    let api = world.aws.api();
+    api.rest_ok("lambda", http::Method::POST, "/2015-03-31/functions/pinned/versions", &[], b"{}").unwrap();
+    drop(gate);
+    says(&api.wait(&execution).unwrap().cause_json(), &["has not changed since its version"]);
+    assert_eq!(live(&world, "pinned"), "2 pinned-three");
+    assert!(lives(&world, "pinned-three"));
 }

@@ -14,6 +14,7 @@ use crate::provider::Fault;
 use crate::resource_types::snapshot;
 use crate::run::planning::retirement;
 use crate::run::steps::apply::Work;
+use crate::services::lambda_version::names_other_version;
 use crate::state::ResourceState;
 use crate::state::tree::parts;
 use crate::template::{StackTree, exported_resources};
@@ -78,9 +79,10 @@ impl Deploy<'_> {
             return Ok(None);
         }
         match self.replace(step, target, state).await {
-            // Lambda sees no difference from the last version.
+            // Lambda sees no difference from the last version. If that is another one, this one is still outdated.
             Err(error)
                 if Fault::of(&error) == Fault::AlreadyExists
+                    && !names_other_version(error.message(), state.physical_id())
                     && target.required_change(state) == plan::RequiredChange::Same =>
             {
                 let mut state = target.noted(state);

@@ -24,12 +24,25 @@ pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find
 /// How often Lambda is asked whether a version can be invoked. With `SnapStart`, it may need a quarter of an hour.
 const MAX_POLLS: u32 = 9000;
 
+/// What the refusal of a second, equal version says before the number of the first: that of cdkd, and that of Cloud Control.
+const UNCHANGED: &str = "the function has not changed since its version ";
+const UNCHANGED_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
+
+/// Whether the refusal of a new version says that the function equals another version than the one with this ARN.
+pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
+    let named = [UNCHANGED, UNCHANGED_OF_CLOUD_CONTROL].into_iter().find_map(|words| {
+        let (_, rest) = refusal.split_once(words)?;
+        rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse::<u64>().ok()
+    });
+    named.zip(number_of(arn)).is_some_and(|(named, own)| named != own)
+}
+
 fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
     let made = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
     let (arn, number) = (text(&made, "FunctionArn"), text(&made, "Version"));
     // If the function has not changed, Lambda returns its last version, which somebody else may have published.
     if number_of(arn) <= calls.task.latest.and_then(number_of) {
-        let message = format!("the function has not changed since its version {number}");
+        let message = format!("{UNCHANGED}{number}");
         return Err(refused(ALREADY_EXISTS, &message));
     }
     calls.made = Some(arn.to_owned());
@@ -75,4 +88,23 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
         .ok_or(Stop::ByCloudControl)?;
     let input = json!({ "FunctionName": function, "Qualifier": number });
     calls.remove(Lambda.idempotent("DeleteFunction"), input, &["ResourceNotFoundException"])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p36_a_version_is_not_current_because_another_one_equals_the_function() {
+        let table = [
+            ("could not create `V`: the function has not changed since its version 2", false),
+            ("could not create `V`: the function has not changed since its version 21", true),
+            ("A version for this Lambda function exists ( 2 ). Modify the function.", false),
+            ("A version for this Lambda function exists ( 3 ). Modify the function.", true),
+            ("it exists already", false),
+        ];
+        for (refusal, expected) in table {
+            assert_eq!(names_other_version(refusal, "arn:function:f:2"), expected, "{refusal}");
+        }
+    }
 }

@@ -47,7 +47,7 @@ mod kms_alias;
 mod kms_key;
 mod lambda_alias;
 mod lambda_function;
-mod lambda_version;
+pub(crate) mod lambda_version;
 mod logs_log_group;
 mod request;
 mod resource_policy;
