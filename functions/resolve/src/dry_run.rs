@@ -4,7 +4,6 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::Plan;
 use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::show::{self, StackView};
 use cdkd_core::references::scan;
@@ -71,12 +70,8 @@ pub(crate) async fn deploy(
         saved.stacks = bases.collect();
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
-    let mut masked: Vec<Plan> = plan.stacks.iter().map(|stack| stack.plan().clone()).collect();
-    show::mask_earlier_secrets(&mut masked);
-    for (Deployment { mut planned, .. }, masked) in plan.into_deployments().zip(masked) {
-        planned.plan = masked;
-        findings.plans.push(planned.document(&run.execution));
-    }
+    findings.plans.extend(plan.into_deployments().map(|it| it.planned.document(&run.execution)));
+    show::mask_earlier_secrets(&mut findings.plans);
     let response = findings.write(invocation, run, &config, None).await?;
     if task.options.fail {
         no_changes(&response.stacks, &run.document(TEXT), &response.result)?;

@@ -42,16 +42,9 @@ pub fn mask_secrets(views: &mut [StackView]) {
     }
 }
 
-/// Masks the same values in the steps of a run's plans. Such plans are only for the documents of a dry run: they can neither be
-/// carried out nor be compared with their records any more.
-pub fn mask_earlier_secrets(plans: &mut [Plan]) {
-    let steps = plans.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
-    mask_steps(&mut steps.collect::<Vec<_>>());
-}
-
-/// Masks the documents of a dry run as a whole. Besides their steps, outputs and imports may repeat a value on record, because
-/// an attribute keeps that value until its resource is updated.
-pub fn mask_plan_documents(documents: &mut [PlanDocument]) {
+/// Masks the same values in the plan documents of a dry run, which can never be carried out afterwards. Besides their steps, outputs
+/// and imports may repeat a value on record, because an attribute keeps that value until its resource is updated.
+pub fn mask_earlier_secrets(documents: &mut [PlanDocument]) {
     for document in &mut *documents {
         for found in document.applies.iter().map(of_step) {
             for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {

@@ -42,8 +42,8 @@ fn everything(views: &[StackView]) -> String {
     format!("{}{views:?}", forms.concat()).split_whitespace().collect()
 }
 
-fn documents(plans: &[Plan]) -> String {
-    json!(plans.iter().flat_map(Plan::steps).collect::<Vec<_>>()).to_string()
+fn document(plan: Plan) -> PlanDocument {
+    PlanDocument::new("execution", plan, None)
 }
 
 fn changes(before: Value, after: &Value) -> Value {
@@ -153,7 +153,7 @@ fn an_import_that_turns_out_to_be_a_secret_masks_the_earlier_value() {
 fn the_document_of_a_resource_that_comes_again_under_another_id_is_masked() {
     let mut renamed = plan(vec![step("New", Operation::Create, None, &json!({ "Password": REFERENCE }))]);
     renamed.deletes.push(step("Old", Operation::Delete, Some(json!({ "Password": PASSWORD })), &Value::Null));
-    let mut plans = [renamed];
+    let mut plans = [document(renamed)];
     mask_earlier_secrets(&mut plans);
     assert_eq!(plans[0].deletes[0].before.as_ref().unwrap().properties(), &json!({ "Password": "***" }));
 }
@@ -166,9 +166,9 @@ fn an_output_that_repeats_the_value_on_record_is_masked_in_the_document() {
         output: "Url".to_owned(),
         export: false,
     };
-    let mut documents = [PlanDocument::new("execution", plan, None)];
+    let mut documents = [document(plan)];
     documents[0].outputs = Some(IndexMap::from([("Url".to_owned(), output)]));
-    mask_plan_documents(&mut documents);
+    mask_earlier_secrets(&mut documents);
     let text = json!(documents).to_string();
     assert!(text.contains("db://***@host") && !text.contains(PASSWORD), "{text}");
 }
@@ -235,7 +235,7 @@ proptest! {
             step("Copy", Operation::Update, Some(json!({ "Value": password })), &json!({ "Value": "(unknown)" })),
             step("Fresh", Operation::Create, None, &json!({ "Command": format!("login --with {password}") })),
         ]);
-        let mut plans = [elsewhere, plan(vec![step("It", operation, Some(before), &after)])];
+        let plans = [elsewhere, plan(vec![step("It", operation, Some(before), &after)])];
 
         let mut views = plans.each_ref().map(|plan| view(plan, &Around::default()));
         prop_assert!(!everything(&views[1..]).contains(&password), "{:?}", views);
@@ -243,8 +243,10 @@ proptest! {
         prop_assert!(!everything(&views).contains(&password), "{:?}", views);
         prop_assert!(!views[1].resources[0].properties.is_empty());
 
-        mask_earlier_secrets(&mut plans);
-        prop_assert!(!documents(&plans).contains(&password), "{}", documents(&plans));
-        prop_assert!(plans[1].applies[0].before.is_some());
+        let mut documents = plans.map(document);
+        mask_earlier_secrets(&mut documents);
+        let text = json!(documents).to_string();
+        prop_assert!(!text.contains(&password), "{}", text);
+        prop_assert!(documents[1].applies[0].before.is_some());
     }
 }
