@@ -230,7 +230,7 @@ fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<Str
     (!kept_outputs.is_empty()).then(|| {
         format!(
             "CloudFormation keeps a proxy stack of {key}, because others use its outputs {}",
-            Vec::from_iter(kept_outputs.iter().cloned()).join(", ")
+            kept_outputs.iter().cloned().collect::<Vec<_>>().join(", ")
         )
     })
 }

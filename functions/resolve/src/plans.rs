@@ -84,14 +84,14 @@ async fn plan_stacks<'c>(
     for stack in stacks {
         let imported =
             view.import(stack.key(), &stack.reads(), &planner.planned_stacks, &planner.released).await;
-        let planned = match imported {
+        let outcome = match imported {
             Ok(mut imported) => {
                 planner.note_retired(stack.key(), &mut imported);
                 read::plan(invocation, &stack, &imported).await
             }
             Err(error) => Err(error),
         };
-        planner.add(stack, planned);
+        planner.add(stack, outcome);
     }
     planner.finish(paths, &digests)
 }

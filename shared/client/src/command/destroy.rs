@@ -81,13 +81,13 @@ pub struct Destroy {
 impl Destroy {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let named = Deployed {
+        let selection = Deployed {
             names: &self.stacks,
             region: self.region.as_deref(),
             all: self.all,
             options: &self.app,
         };
-        let found = named.runs(&client, output, terminal).await?;
+        let found = selection.runs(&client, output, terminal).await?;
         if found.len() > 1
             && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
         {

@@ -569,7 +569,7 @@ mod tests {
             input[field] = value;
             DeployInput::parse(&input)
         };
-        let table = [
+        let table = vec![
             (DeployInput::parse(&json!("hunter2")), "not a JSON object"),
             (DeployInput::parse(&json!({})), "`assembly`"),
             (deploy("assembly", json!("hunter2")), "`assembly`"),

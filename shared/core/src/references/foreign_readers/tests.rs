@@ -36,7 +36,7 @@ fn search(region: &str, arguments: &Value) -> ReaderSearch {
 }
 
 fn names(found: &ReadOutputs) -> String {
-    Vec::from_iter(found.names.iter().cloned()).join(" ")
+    found.names.iter().cloned().collect::<Vec<_>>().join(" ")
 }
 
 #[test]

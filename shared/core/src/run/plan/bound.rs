@@ -89,13 +89,12 @@ impl Bound {
         }
         let changes = self.changes.as_ref().filter(|_| step.phase == Phase::Apply)?;
         match (changes.operations.get(&step.id), step.operation) {
-            // A check changes its resource only if another step does.
-            (_, Operation::Check) => None,
-            (Some(Operation::Create), Operation::Create) | (Some(Operation::Adopt), Operation::Adopt) => None,
+            (Some(&approved), operation) if approved == operation => None,
             (_, Operation::Create) => Some("is created"),
             (_, Operation::Adopt) => Some("is taken over"),
-            (None, _) | (Some(Operation::Note), Operation::Update) => Some("changes"),
-            (Some(_), _) => None,
+            (Some(Operation::Note), Operation::Update) => Some("changes"),
+            // A check changes its resource only if another step does.
+            (approved, operation) => (approved.is_none() && operation != Operation::Check).then_some("changes"),
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::name::RecordKey;
 use crate::protocol::handshake::StackIntent;
 use crate::references::dependents::{self, How};
 use crate::references::export_state::{self, lock_of};
+use crate::references::exports::Withdrawal;
 use crate::references::proxy;
 use crate::references::scan::{self, Consumer, Intent};
 use crate::run::steps::prepare::{PreparedStack, held};
@@ -17,7 +18,7 @@ impl Deployment {
     /// Returns the exports that all of their importers lose.
     fn lost_exports(&self) -> Vec<String> {
         let lost = self.planned.difference().lost().into_iter();
-        lost.filter(|export| export.affects_all_importers()).map(|export| export.name).collect()
+        lost.filter(Withdrawal::affects_all_importers).map(|export| export.name).collect()
     }
 
     pub(super) fn takes_from_others(&self) -> bool {

@@ -143,9 +143,9 @@ fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
     }
     let mut planner = RunPlanner::new(config, Moves::default(), planned_stacks, ReleasedExports::new());
     for stack in stacks {
-        let planned =
+        let outcome =
             read_outputs(&stack, &planner.planned_stacks).and_then(|imported| stack.plan(&imported));
-        planner.add(stack, planned);
+        planner.add(stack, outcome);
     }
     let paths = [(key("Api"), [("Jobs".to_owned(), "Dev/Api/Jobs".to_owned())].into())].into();
     planner.finish(paths, &BTreeMap::new()).unwrap()
@@ -454,11 +454,9 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     assert_eq!(taken_back(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
 
     let moves = &plan.moves.decided;
-    changes::departures(&key("New"), &new, moves).into_iter().for_each(|change| change.apply(&mut new));
+    for change in changes::departures(&key("New"), &new, moves) { change.apply(&mut new); }
     let in_transit = changes::in_transit(&key("New"), &new, moves);
-    changes::arrivals(&key("Old"), &old, &in_transit, moves)
-        .into_iter()
-        .for_each(|change| change.apply(&mut old));
+    for change in changes::arrivals(&key("Old"), &old, &in_transit, moves) { change.apply(&mut old); }
     let deletes = crate::plan::destroy(&key("Old"), &old, &crate::plan::Retained::default()).unwrap().deletes;
     let steps: Vec<_> =
         deletes.iter().map(|step| (step.id.as_str(), step.operation, step.needs.clone())).collect();

@@ -193,7 +193,7 @@ impl Surrounding {
             (Self::Field, _) => json!({ "Field": value, "Other": name }),
             (Self::RenamedField, _) => json!({ name: value }),
             (Self::LongerList, false) | (Self::ShorterList, true) => json!([value]),
-            (Self::LongerList, true) | (Self::ShorterList, false) | (Self::ReorderedList, true) => {
+            (Self::LongerList | Self::ReorderedList, true) | (Self::ShorterList, false) => {
                 json!(["a", value])
             }
             (Self::ReorderedList, false) => json!([value, "a"]),

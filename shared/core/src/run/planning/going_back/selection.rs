@@ -181,7 +181,7 @@ mod tests {
         let all: Histories =
             ["Dev-Api", "Prod-Api"].map(|name| (key(name), History::default())).into_iter().collect();
         let found = selected(&all, &input(json!({"stacks": ["Dev-*"]}))).unwrap();
-        assert_eq!(Vec::from_iter(found.into_keys()), [key("Dev-Api")]);
+        assert_eq!(found.into_keys().collect::<Vec<_>>(), [key("Dev-Api")]);
         assert!(selected(&all, &input(json!({"region": "eu-west-1"}))).unwrap().is_empty());
         assert_eq!(
             selected(&all, &input(json!({"stacks": ["Dev"]}))).unwrap_err().code(),
