@@ -12,6 +12,7 @@ use cdkd_core::run::documents::saved_plan::SavedPlan;
 use cdkd_core::run::plan::{Action, Deployment, Refusal, RunPlan, StackPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::reports::destroy::DestroyOutlook;
+use cdkd_core::run::reports::masked::mask_earlier_secrets;
 use cdkd_core::run::steps::finish::{
     ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
 };
@@ -71,7 +72,7 @@ pub(crate) async fn deploy(
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
     findings.plans.extend(plan.into_deployments().map(|it| it.planned.document(&run.execution)));
-    show::mask_earlier_secrets(&mut findings.plans);
+    mask_earlier_secrets(&mut findings.plans);
     let response = findings.write(invocation, run, &config, None).await?;
     if task.options.fail {
         no_changes(&response.stacks, &run.document(TEXT), &response.result)?;

@@ -52,7 +52,8 @@ fn p34_a_parameter_that_changes_during_the_run_creates_nothing_that_was_not_revi
 
     // It cannot foresee what somebody else writes.
     let execution = {
-        let gate = Gate::new(&world, Rule::on("ssm", "PutParameter"), When::Before);
+        let writes = Rule::on("s3", "PutObject").resource("cdkd/Switch/us-east-1/state.json");
+        let gate = Gate::new(&world, writes, When::Before);
         let execution = world.start_deploy(app("off", "two"), json!({}));
         gate.wait();
         let by_hand = json!({ "Name": "/switch", "Value": "on", "Type": "String", "Overwrite": true });
@@ -102,7 +103,7 @@ fn p34_an_update_that_may_need_a_new_database_is_tried_and_never_replaces_it() {
     world.deploy_with(app(14), careful()).output();
     assert_eq!(days(), "14");
 
-    world.fault(&json!({ "type": DATABASE, "operation": "UPDATE", "match": id, "mode": "conditionalCreateOnly", "times": 1 }));
+    world.fault(&json!({ "type": DATABASE, "operation": "UPDATE", "match": id, "mode": "conditionalCreateOnly", "times": null }));
     let mark = world.mark();
     world.deploy_with(app(21), careful()).refused("DataLossRefused");
     let calls = world.mutations(mark);
@@ -128,5 +129,5 @@ fn a_refused_adoption_changes_nothing_in_cloudformation() {
     deploy_with_cloudformation(api, &app, &stacks);
 
     check_refused("NameWanter", json!({}), "ExportNameTakenError");
-    check_refused("Unapproved", json!({ "requireApproval": "anyChange" }), "ApprovalRequired");
+    check_refused("Unapproved", json!({ "requireApproval": "any-change" }), "ApprovalRequired");
 }

@@ -207,7 +207,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     stopped_rename();
     run(world.aws.api(), &["destroy", "Third", "--dry-run"]).refuses("RenamedReader");
     run(world.aws.api(), &["destroy", "RenamedReader", "Second", "Third", "--dry-run"])
-        .refuses("is not finished");
+        .shows("its data is lost");
     run(world.aws.api(), &["destroy", "RenamedReader", "Second", "--dry-run"]).refuses("is not finished");
     // Going back needs no file.
     cdkdctl(&world, "deploy renamed-stack/2 --wait-in-line 120").shows("deployed");

@@ -94,7 +94,9 @@ impl Bound {
             (_, Operation::Adopt) => Some("is taken over"),
             (Some(Operation::Note), Operation::Update) => Some("changes"),
             // A check changes its resource only if another step does.
-            (approved, operation) => (approved.is_none() && operation != Operation::Check).then_some("changes"),
+            (approved, operation) => {
+                (approved.is_none() && operation != Operation::Check).then_some("changes")
+            }
         }
     }
 }

@@ -454,9 +454,13 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     assert_eq!(taken_back(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
 
     let moves = &plan.moves.decided;
-    for change in changes::departures(&key("New"), &new, moves) { change.apply(&mut new); }
+    for change in changes::departures(&key("New"), &new, moves) {
+        change.apply(&mut new);
+    }
     let in_transit = changes::in_transit(&key("New"), &new, moves);
-    for change in changes::arrivals(&key("Old"), &old, &in_transit, moves) { change.apply(&mut old); }
+    for change in changes::arrivals(&key("Old"), &old, &in_transit, moves) {
+        change.apply(&mut old);
+    }
     let deletes = crate::plan::destroy(&key("Old"), &old, &crate::plan::Retained::default()).unwrap().deletes;
     let steps: Vec<_> =
         deletes.iter().map(|step| (step.id.as_str(), step.operation, step.needs.clone())).collect();

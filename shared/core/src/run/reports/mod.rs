@@ -4,6 +4,7 @@ mod around;
 pub mod constructs;
 mod counts;
 pub mod destroy;
+pub mod masked;
 pub mod notice;
 pub mod progress;
 pub mod result;

@@ -44,12 +44,12 @@ impl Plaintexts {
         self.0.extend(others.0.iter().cloned());
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Masks the plaintexts in all texts and numbers of a value.
-    pub(super) fn mask(&self, value: &mut Value) {
+    pub(crate) fn mask(&self, value: &mut Value) {
         each_scalar(value, &mut |scalar| match scalar {
             Value::String(text) => self.mask_text(text),
             Value::Number(number) if self.0.contains(number.as_str()) => *scalar = MASK.into(),

@@ -8,10 +8,7 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
-use indexmap::IndexMap;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 pub use self::earlier::Plaintexts;
 use self::earlier::{EarlierSecrets, contains_secret};
@@ -20,9 +17,7 @@ use super::differences::Difference;
 use super::stack_view::StackView;
 use crate::plan::rights::RightChange;
 use crate::plan::{Operation, Plan, Step};
-use crate::run::steps::resolve::PlanDocument;
 use crate::state::ResourceState;
-use crate::state::field::convert;
 
 /// The settings of a stack that have values of the app.
 const SETTINGS_WITH_VALUES: [&str; 2] = ["Parameters.", "Tags."];
@@ -42,40 +37,18 @@ pub fn mask_secrets(views: &mut [StackView]) {
     }
 }
 
-/// Masks the same values in the plan documents of a dry run, which can never be carried out afterwards. Besides their steps, outputs
-/// and imports may repeat a value on record, because an attribute keeps that value until its resource is updated.
-pub fn mask_earlier_secrets(documents: &mut [PlanDocument]) {
-    for document in &mut *documents {
-        for found in document.applies.iter().map(of_step) {
-            for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {
-                found.mask(&mut output.value);
-            }
+/// Masks in the values of a stack's outputs what its steps make a secret.
+pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v mut Value>) {
+    let found: Vec<EarlierSecrets> = steps.iter().map(of_step).collect();
+    for value in values {
+        for secrets in &found {
+            secrets.mask(value);
         }
     }
-    let steps = documents.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
-    let plaintexts = mask_steps(&mut steps.collect::<Vec<_>>());
-    if plaintexts.is_empty() {
-        return;
-    }
-    for document in documents {
-        for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {
-            plaintexts.mask(&mut output.value);
-        }
-        mask_as_json(&mut document.imports, &plaintexts);
-        mask_as_json(&mut document.parameters, &plaintexts);
-        mask_as_json(&mut document.lookups, &plaintexts);
-    }
-}
-
-/// Masks a part of a document. It is left empty if a mask hits a name in it, which then is no valid one.
-fn mask_as_json<T: Serialize + DeserializeOwned + Default>(part: &mut T, plaintexts: &Plaintexts) {
-    let mut value = json!(part);
-    plaintexts.mask(&mut value);
-    *part = convert(&value).unwrap_or_default();
 }
 
 /// Masks the steps of all stacks of a run, and returns what has to be masked elsewhere.
-fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
+pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     let mut plaintexts = Plaintexts::default();
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
     let successors: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();

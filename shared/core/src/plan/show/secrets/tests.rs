@@ -8,7 +8,8 @@ use crate::plan::show::{
     Around, Exported, Published, Remarks, differences, markdown, name_imports, page, report, view,
 };
 use crate::references::imported::later_value;
-use crate::run::steps::resolve::PlannedOutput;
+use crate::run::reports::masked::mask_earlier_secrets;
+use crate::run::steps::resolve::{PlanDocument, PlannedOutput};
 
 const REFERENCE: &str = "{{resolve:secretsmanager:db:SecretString:password}}";
 const PASSWORD: &str = "Tr0ub4dor-and-3";
