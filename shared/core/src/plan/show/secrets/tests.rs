@@ -1,3 +1,4 @@
+use indexmap::IndexMap;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::json;
