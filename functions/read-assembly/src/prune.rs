@@ -25,7 +25,10 @@ pub(crate) async fn add(
     let regions = View::new(invocation).all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let move_sources = members.keys().cloned().collect();
-    let pruning = Pruning::new(name, input.prune, selection, &move_sources);
+    let mut pruning = Pruning::new(name, input.prune, selection, &move_sources);
+    if input.moves.auto {
+        pruning.keep_for_moves(selection, &records);
+    }
     let mut notices = Vec::new();
     let mut pruned = Vec::new();
     for key in pruning.candidates(&records) {

@@ -67,8 +67,8 @@ pub(crate) async fn deploy(
     }
     findings.shown = plan.views(&survey.surroundings());
     if let Some(mut saved) = task.to_save.clone() {
-        let bases = plan.stacks.iter().filter_map(|stack| Some((id(stack.key()), stack.basis.clone()?)));
-        saved.stacks = bases.collect();
+        let bases = plan.bases(&survey.surroundings()).into_iter();
+        saved.stacks = bases.map(|(key, basis)| (id(&key), basis)).collect();
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
     findings.plans.extend(plan.into_deployments().map(|it| it.planned.document(&run.execution)));

@@ -16,10 +16,11 @@ use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::StackIntent;
 use cdkd_core::protocol::journal::Journal;
+use cdkd_core::references::edges::{Edge, Edges, Extract};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::{proxy, scan};
 use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
-use cdkd_core::run::plan::{Surroundings, check_destroy, warning_of_destroy};
+use cdkd_core::run::plan::{Surroundings, check_destroy, warning_of_destroy, warning_of_proxy_readers};
 use cdkd_core::run::planning::intent::destroy_intent;
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
@@ -106,6 +107,8 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
                 Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
             };
             let order = uses(invocation, &begun).await.and(config.deploy()?.emptied_stacks(config.order()));
+            let leaving = config.deploy()?.leaving_stacks();
+            let order = order.and(shortcuts(&View::new(invocation), &leaving).await);
             let recover = begun.iter().any(|one| one.recover);
             let reviews = config.deploy()?.needs_preparing()
                 || begun
@@ -281,6 +284,16 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
     Uses::on_record(keys.iter().cloned(), own.chain(nested), RunOperation::Deploy)
 }
 
+/// Returns how stacks that go together depend on each other through stacks that stay. Like [`uses`], it does without what cannot be read.
+async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
+    if leaving.len() < 2 {
+        return Vec::new();
+    }
+    let regions = Box::pin(view.all_extracts()).await.unwrap_or_default();
+    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    Edges::on_record(&records).shortcuts(leaving)
+}
+
 /// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (rule E34), and writes
 /// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
 async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Result<(Run, RunConfig)> {
@@ -299,9 +312,10 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
     check_retain(invocation, &keys, &records, &input.retain).await?;
     let mut refusals = Vec::new();
     let mut warnings = input.warnings.clone();
+    let view = View::over(invocation, &estate);
     // The verdict on the plan has the same refusals and readers.
     if !run.dry_run {
-        warnings.extend(Box::pin(look_at_others(invocation, &estate, &input, &keys, &records)).await?);
+        warnings.extend(Box::pin(look_at_others(invocation, &view, &input, &keys, &records)).await?);
     }
     if run.dry_run {
         let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
@@ -316,6 +330,7 @@ async fn lay_out(invocation: &Invocation, run: &Run, input: DestroyInput) -> Res
 
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
+    let uses = uses.and(shortcuts(&view, &keys).await);
     let level = |level: Vec<Needs<'_>>| {
         level.into_iter().map(|(key, needs)| StackOfLevel::new(key, needs)).collect::<Vec<_>>()
     };
@@ -459,7 +474,7 @@ async fn read_own(
 /// locks, but here nothing has been touched yet.
 async fn look_at_others(
     invocation: &Invocation,
-    estate: &Estate,
+    view: &View<'_>,
     input: &DestroyInput,
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
@@ -469,7 +484,6 @@ async fn look_at_others(
         let retained = Retained { listed: &input.retain, all: input.retain_all };
         let producers = producers(keys, records, &retained)?;
         let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
-        let view = View::over(invocation, estate);
         let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
         let regions =
             if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
@@ -485,6 +499,8 @@ async fn look_at_others(
     // A stack that is only forgotten leaves its proxy stack as it is.
     if !input.retain_all {
         refuse_for_importers(invocation, keys, records).await?;
+        let roots = keys.iter().filter_map(|key| Some((key, records.get(key)?.as_ref().ok()?)));
+        warnings.extend(roots.filter_map(|(key, record)| warning_of_proxy_readers(key, record)));
     }
     Ok(warnings)
 }

@@ -54,6 +54,10 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
     let documents = invocation.runs.documents(run);
     let (config, prepared) =
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
+    // A stack that leaves has no new values to wait for. The order of the run has let its readers go first.
+    if !config.is_unattended() && config.deploy()?.stack(key)?.reason.leaves() {
+        return Ok(());
+    }
     let view = View::new(invocation);
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();

@@ -94,3 +94,28 @@ fn p33_both_stacks_of_an_unfinished_move_are_destroyed_together() {
     assert!(!world.queue_lives(&jobs));
     assert_eq!(world.parameters("HalfFrom"), [""; 0]);
 }
+
+#[test]
+fn p33_a_second_rename_after_a_failed_one_makes_no_empty_twin() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let rename = |name: &str, resources: Value| {
+        world.deploy_with(
+            Stack::with(name, &resources),
+            json!({ "appName": "twice", "prune": true, "moveResources": "auto" }),
+        )
+    };
+    rename("TwiceFirst", json!({ "Jobs": queue() })).output();
+    let jobs = world.physical_id("TwiceFirst", "Jobs");
+    let check = fill(&world, &jobs);
+    world.fail(PARAMETER, "CREATE", "twice-fails");
+    rename("TwiceSecond", json!({ "Jobs": queue(), "Bad": setting(&json!("twice-fails")) }))
+        .refused("ProvisioningFailed");
+
+    rename("TwiceThird", json!({ "Jobs": queue() })).refused("CannotMove");
+    assert_eq!(world.queues("TwiceThird"), 0);
+    for name in ["TwiceSecond", "TwiceThird"] {
+        rename(name, json!({ "Jobs": queue() })).output();
+        assert_eq!(world.queues(name), 0);
+    }
+    check();
+}

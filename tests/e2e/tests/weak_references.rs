@@ -75,6 +75,44 @@ fn g13_readers_outside_of_the_run_are_named_and_follow_when_asked() {
 }
 
 #[test]
+fn g13_a_plan_names_those_that_have_the_value_through_another_stack() {
+    let world = world();
+    let value = read("RelayStore", "Url", None);
+    let outputs = json!({ "Url": { "Value": value, "Export": { "Name": "relayed" } } });
+    let relay = || Stack::new("Relay", &json!({ "Resources": { "P": setting(&value) }, "Outputs": outputs }));
+    world.deploy([store("RelayStore", "one"), relay()]);
+    world.deploy([reader("RelayReader", "Relay"), cdkd_e2e::consumer("RelayImporter", &["relayed"])]);
+
+    let planned =
+        world.deploy_with([store("RelayStore", "two"), relay()], json!({ "options": { "dryRun": true } }));
+    let readers = world.result(&planned)["shown"][1]["readers"].clone();
+    let effects: Value =
+        readers.as_array().unwrap().iter().map(|it| json!([it["stack"], it["effect"]])).collect();
+    assert_eq!(effects, json!([["RelayImporter", "loses"], ["RelayReader", "loses"]]));
+}
+
+#[test]
+fn g13_a_saved_plan_takes_nothing_from_a_reader_that_it_has_not_named() {
+    let world = world();
+    world.deploy(store("SavedStore", "one"));
+    let planned =
+        world.run("cdkd-plan", &json!({ "assembly": world.upload(&store("SavedStore", "two").into()) }));
+    world.deploy(reader("LateReader", "SavedStore"));
+    world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).refused("PlanOutdated");
+    assert!(is_served(&world, "LateReader"));
+}
+
+#[test]
+fn g13_a_reader_in_the_run_does_not_refuse_the_prune_of_its_source() {
+    let world = world();
+    let front = || reader("PrunedFront", "PrunedStore");
+    world.deploy_with([store("PrunedStore", "one"), front()], json!({ "appName": "read" })).output();
+    let run = world.deploy_with(front(), json!({ "appName": "read", "prune": true }));
+    assert!(run.output()["warnings"].to_string().contains("PrunedFront"), "{}", run.outcome);
+    assert_eq!(world.queues("PrunedStore"), 0);
+}
+
+#[test]
 fn g14_a_stack_does_not_expire_under_a_reader_or_a_dependent_stack() {
     let world = world();
     let short = json!({ "expireIn": "1s" });
@@ -106,7 +144,7 @@ fn g14_a_stack_does_not_expire_under_a_reader_or_a_dependent_stack() {
 }
 
 #[test]
-fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune() {
+fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune_even_behind_one_that_stays() {
     for (name, is_pruned) in [("FirstDestroyed", false), ("FirstPruned", true)] {
         let world = world();
         let [stays, base, user] = ["Stays", "Base", "User"].map(|part| format!("{name}{part}"));
@@ -119,8 +157,8 @@ fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune() {
             Some(success(event, "one", &json!({ "Status": status, "Reason": "its stack is gone" })))
         });
         let made: Value = json!({ "Type": "Custom::Made", "Properties": { "ServiceToken": handler.token } });
-        let dependent = Stack::with(&user, &json!({ "Made": made })).after(&[&base]);
-        let app = App::from([producer(&stays, &[]), store(&base, "one"), dependent]);
+        let dependent = Stack::with(&user, &json!({ "Made": made })).after(&[&stays]);
+        let app = App::from([producer(&stays, &[]).after(&[&base]), store(&base, "one"), dependent]);
         world.deploy_with(app, json!({ "appName": name })).output();
 
         if is_pruned {

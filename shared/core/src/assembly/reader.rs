@@ -211,6 +211,13 @@ impl AssemblyReader {
                 self.selected_stack(stack, to_deploy, metadata).map_err(|error| error.place(&place))?;
             selection.stacks.push(stack);
         }
+        let stages = selector.assembly.stacks.iter().enumerate();
+        let stages =
+            stages.filter_map(|(n, stack)| Some((selector.key_in_own_account(n)?, stack.folder.clone())));
+        selection.unselected = stages.collect();
+        for stack in &selection.stacks {
+            selection.unselected.remove(&stack.key());
+        }
         check_annotations(&errors)?;
         if let Some(report) = self.documents.get(validation::REPORT) {
             validation::check(report, &mut selection)?;

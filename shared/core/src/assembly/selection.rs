@@ -30,6 +30,8 @@ pub struct Selection {
     pub warnings: Vec<String>,
     /// All stacks that the app has in the account, also those that are not selected.
     pub app: BTreeSet<RecordKey>,
+    /// Those of them that are not selected, each with its stage.
+    pub unselected: BTreeMap<RecordKey, String>,
 }
 
 /// A stack that the run deploys, with its documents. All paths are canonical.

@@ -94,6 +94,32 @@ impl Edges {
         found
     }
 
+    /// Returns an edge for each way between two of these stacks that leads only through others.
+    pub fn shortcuts(&self, stacks: &[RecordKey]) -> Vec<Edge> {
+        let ends: BTreeSet<&RecordKey> = stacks.iter().collect();
+        let mut found = Vec::new();
+        for producer in stacks {
+            let mut to_visit: Vec<&Edge> =
+                self.to(producer).filter(|edge| !ends.contains(&edge.consumer)).collect();
+            let mut visited = BTreeSet::from([producer]);
+            while let Some(Edge { consumer, .. }) = to_visit.pop() {
+                if !visited.insert(consumer) {
+                    continue;
+                }
+                if ends.contains(consumer) {
+                    found.push(Edge {
+                        kind: EdgeKind::Order,
+                        consumer: consumer.clone(),
+                        producer: producer.clone(),
+                    });
+                } else {
+                    to_visit.extend(self.to(consumer));
+                }
+            }
+        }
+        found
+    }
+
     /// Returns the edges over which a value of a stack may have come without the protection of imports: the reads on its way, and
     /// the imports after a read.
     pub fn unprotected(&self, origin: &RecordKey) -> BTreeSet<&Edge> {

@@ -1,6 +1,6 @@
 //! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id stands for (rule U8).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -43,6 +43,9 @@ pub struct Basis {
     lookups: Digest,
     templates: Digest,
     steps: Digest,
+    /// The ids of the readers from which the plan may take a resource. Plans of earlier releases do not say.
+    #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
+    pub losing_readers: Option<BTreeSet<String>>,
 }
 
 /// Returns the id of the plan that an input wants deployed.
@@ -181,16 +184,20 @@ impl Basis {
             lookups: digest(json!(plan.lookups)),
             templates: digest(stack.stack.inputs.config.planned_part()),
             steps: digest(plan.steps().map(|it| json!([it.id, it.operation, it.may_replace])).collect()),
+            losing_readers: None,
         }
     }
 
     fn change(&self, now: &Self) -> Option<&'static str> {
+        let readers = self.losing_readers.as_ref().zip(now.losing_readers.as_ref());
+        let has_more_readers = readers.is_some_and(|(approved, now)| !now.is_subset(approved));
         let parts = [
             (self.record != now.record, "its state record has changed"),
             (self.imports != now.imports, "a value that it imports has changed"),
             (self.lookups != now.lookups, "a value that it looks up in the account has changed"),
             (self.templates != now.templates, "its template or the place of its assets has changed"),
             (self.steps != now.steps, "it needs other steps now"),
+            (has_more_readers, "another stack has begun to read what it takes away"),
         ];
         parts.into_iter().find(|(differs, _)| *differs).map(|(_, change)| change)
     }

@@ -83,7 +83,6 @@ pub fn judge(plan: &RunPlan<'_>, around: &Surroundings<'_>) -> Verdict {
         Task::Deploy(task) => judge.stacks_of_deploy(task),
         Task::Destroy(task) => judge.stacks_of_destroy(task),
     }
-    judge.verdict.refuse(plan.stacks.iter().filter_map(|stack| plan.protection(stack)));
     judge.verdict.refuse(plan.refused_losses());
     if plan.guards.need_views() {
         judge.changes();
@@ -103,10 +102,14 @@ impl Judge<'_> {
     fn stacks_of_deploy(&mut self, task: &DeployTask) {
         let plan = self.plan;
         self.verdict.refuse(task.refusals_as_errors());
+        self.verdict.refuse(plan.protections());
+        for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
+            for partner in &self.around.partners {
+                self.verdict.refuse(unfinished_departure((stack.key(), stack.record()), partner));
+            }
+        }
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
-            let bases =
-                plan.stacks.iter().filter_map(|stack| Some((stack.key().clone(), stack.basis.clone()?)));
-            self.verdict.refuse(check_bases(approved, &bases.collect::<Vec<_>>()).err());
+            self.verdict.refuse(check_bases(approved, &plan.bases(self.around)).err());
         }
         let granting =
             plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
@@ -197,6 +200,7 @@ impl Judge<'_> {
             let message = "the plan is out of date: the destroy would now delete or retain other resources";
             self.verdict.refuse([Error::new(Code::PlanOutdated, message).hint(HINT_OF_DESTROY)]);
         }
+        self.verdict.refuse(plan.protections());
     }
 
     /// Checks the guards that concern only the stacks which change: the approval, the rules and the alarms.
@@ -255,6 +259,10 @@ impl Judge<'_> {
 impl RunPlan<'_> {
     fn id_of_destroy(&self) -> String {
         id_of_destroy(self.stacks.iter().map(StackPlan::plan))
+    }
+
+    fn protections(&self) -> impl Iterator<Item = Error> {
+        self.stacks.iter().filter_map(|stack| self.protection(stack))
     }
 
     /// Refuses to remove a stack with termination protection (rule P13). For the source of a move, the moves decide.

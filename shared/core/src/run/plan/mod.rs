@@ -28,7 +28,7 @@ pub use self::guards::{ApprovedPlan, DataGuard, Guards};
 pub use self::judge::{Refusal, Verdict, judge};
 pub use self::names::{Paths, mark_recreated};
 pub use self::planner::RunPlanner;
-pub use self::readers::warning_of_destroy;
+pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
 pub use self::surroundings::{Questions, Surroundings, Timing};
 use super::documents::config::RunConfig;
 use super::documents::saved_plan::Basis;

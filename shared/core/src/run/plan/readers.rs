@@ -12,12 +12,15 @@ use crate::name::RecordKey;
 use crate::plan::show::{self, ReaderEffect};
 use crate::plan::{Operation, Step};
 use crate::references::abridged;
-use crate::references::edges::{EdgeKind, Edges, Extract};
+use crate::references::edges::{Edge, EdgeKind, Edges, Extract};
 use crate::references::export_state::lock_of;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Reader};
 use crate::references::removed::RemovedResources;
+use crate::references::scan;
+use crate::run::documents::saved_plan::Basis;
 use crate::schema::is_custom;
+use crate::state::Record;
 use crate::state::tree::path_of;
 
 /// How many stacks a message names.
@@ -30,6 +33,27 @@ enum NextValue {
     /// Only the deploy will tell.
     Unknown,
     Removed,
+}
+
+/// What the stacks from which a value may come are going to delete.
+struct Losses {
+    removed: Vec<RemovedResources>,
+    has_replacement: bool,
+}
+
+impl Losses {
+    fn are_named_by(&self, value: &Value) -> bool {
+        self.removed.iter().any(|removed| removed.found_in(value).next().is_some())
+    }
+}
+
+fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> show::Reader {
+    show::Reader {
+        stack: reader.stack.to_string(),
+        region: reader.region.to_string(),
+        output: output.to_owned(),
+        effect,
+    }
 }
 
 fn may_delete(step: &Step) -> bool {
@@ -76,7 +100,7 @@ impl StackPlan {
     }
 
     /// Returns what the plan does to a stack that reads from this one, and that is not deployed with it.
-    fn effect_on(&self, reader: &Reader<'_>, removed: &RemovedResources) -> Option<ReaderEffect> {
+    fn effect_on(&self, reader: &Reader<'_>, losses: &Losses) -> Option<ReaderEffect> {
         let path = path_of(self.key(), &reader.source).unwrap_or_default();
         let record = self.records().into_iter().find(|(own, _)| *own == path);
         let current = record.and_then(|(_, record)| record.outputs().shift_remove(reader.output));
@@ -89,7 +113,7 @@ impl StackPlan {
         // No record says what an earlier value names, so it may be anything.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
-            Match::Other => self.may_delete(),
+            Match::Other => !losses.removed.is_empty(),
             Match::Unknown => self.deletes_leftovers(),
         };
         if may_lose_earlier_value {
@@ -99,11 +123,9 @@ impl StackPlan {
         match next {
             NextValue::Known(next) if next == current => None,
             NextValue::Removed => Some(ReaderEffect::Loses),
-            _ if removed.found_in(&current).next().is_some() => Some(ReaderEffect::Loses),
+            _ if losses.are_named_by(&current) => Some(ReaderEffect::Loses),
             // The value may be a part of an id, which no search finds.
-            NextValue::Unknown if self.plan().applies.iter().any(replaces_for_certain) => {
-                Some(ReaderEffect::Loses)
-            }
+            NextValue::Unknown if losses.has_replacement => Some(ReaderEffect::Loses),
             NextValue::Known(_) | NextValue::Unknown => Some(ReaderEffect::Outdated),
         }
     }
@@ -153,7 +175,7 @@ impl RunPlan<'_> {
         }
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
-        let dependents: BTreeSet<_> = self.edges.to(key).map(|edge| &edge.consumer).collect();
+        let dependents = self.edges.dependents([key]);
         self.deployments().any(|other| {
             // The handler of a custom resource may be in any stack on which that depends.
             readers.contains(other.stack.key()) && other.gives_up_values()
@@ -161,24 +183,104 @@ impl RunPlan<'_> {
         })
     }
 
-    /// Returns the readers outside of the run that keep an old value, or lose what it names.
+    /// Returns the stacks that keep an old value of a stack, or lose what it names, because the run gives them no other.
     pub(super) fn affected_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
         let mut readers = readers::of(stack.key(), &around.records);
-        readers.retain(|reader| !self.has(reader.key));
+        readers.retain(|reader| !self.has(reader.key) || self.still_reads(reader.key, stack));
+        let mut affected = self.importers_behind_read(stack, around);
+        affected.extend(self.distant_readers(stack, around));
         if readers.is_empty() {
+            return affected;
+        }
+        // An output may pass on the value of an earlier stack.
+        let is_origin = |other: &StackPlan| {
+            other.key() == stack.key() || self.edges.dependents([other.key()]).contains(stack.key())
+        };
+        let losses = self.losses(is_origin);
+        for reader in readers {
+            affected.extend(
+                stack.effect_on(&reader, &losses).map(|effect| shown(reader.key, reader.output, effect)),
+            );
+        }
+        affected
+    }
+
+    /// Whether the template of a stack in the run reads from one that leaves.
+    fn still_reads(&self, reader: &RecordKey, source: &StackPlan) -> bool {
+        if !source.reason().leaves() {
+            return false;
+        }
+        let root = lock_of(reader);
+        let own = self.deployments().filter(|deployment| *deployment.stack.key() == root);
+        let parts = own.flat_map(|deployment| deployment.planned.parts.values());
+        let mut edges = parts.flat_map(|part| Edge::of(&root, &part.reads));
+        edges.any(|edge| edge.kind == EdgeKind::Read && edge.producer == *source.key())
+    }
+
+    /// Returns the stacks outside of the run that import what a stack has read from another one, and lose what it names. The read
+    /// on its way protects nothing.
+    fn importers_behind_read(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
+        if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
             return Vec::new();
         }
-        let removed =
-            RemovedResources::of_steps(stack.plan().steps().filter(|step| may_delete(step)), stack.record());
-        let affected = |reader: Reader<'_>| {
-            Some(show::Reader {
-                effect: stack.effect_on(&reader, &removed)?,
-                stack: reader.key.stack.to_string(),
-                region: reader.key.region.to_string(),
-                output: reader.output.to_owned(),
-            })
+        let losses = self.losses(|other| {
+            self.edges.unprotected(other.key()).iter().any(|edge| edge.consumer == *stack.key())
+        });
+        let exports = stack.records().into_iter().flat_map(|(_, record)| record.importable());
+        let lost: Vec<String> =
+            exports.filter(|(_, value)| losses.are_named_by(value)).map(|(name, _)| name).collect();
+        if lost.is_empty() {
+            return Vec::new();
+        }
+        let importers =
+            scan::consumers(stack.key(), Some(&lost), around.records.iter().copied()).unwrap_or_default();
+        let outside = importers.consumers.iter().filter(|importer| !self.has(&importer.key));
+        outside.map(|importer| shown(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
+    }
+
+    /// Returns the readers behind other stacks, all outside of the run, if a stack deletes what an earlier deploy has left. That deploy
+    /// may have reached only some of them, and their records do not say what an old value names.
+    fn distant_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
+        if !stack.deletes_leftovers() {
+            return Vec::new();
+        }
+        let edges = Edges::on_record(&around.records);
+        let relays: BTreeSet<_> =
+            edges.unprotected(stack.key()).into_iter().map(|edge| &edge.producer).collect();
+        let is_distant = |reader: &Reader<'_>| {
+            relays.contains(&lock_of(&reader.source)) && !self.has(&reader.source) && !self.has(reader.key)
         };
-        readers.into_iter().filter_map(affected).collect()
+        let show = |reader: Reader<'_>| {
+            shown(reader.key, &format!("{}.{}", reader.source.stack, reader.output), ReaderEffect::Loses)
+        };
+        readers::all(&around.records).filter(is_distant).map(show).collect()
+    }
+
+    fn losses(&self, counts: impl Fn(&StackPlan) -> bool) -> Losses {
+        let stacks: Vec<&StackPlan> =
+            self.stacks.iter().filter(|stack| stack.may_delete() && counts(stack)).collect();
+        let removed = |stack: &&StackPlan| {
+            RemovedResources::of_steps(stack.plan().steps().filter(|step| may_delete(step)), stack.record())
+        };
+        Losses {
+            removed: stacks.iter().map(removed).collect(),
+            has_replacement: stacks.iter().flat_map(|stack| &stack.plan().applies).any(replaces_for_certain),
+        }
+    }
+
+    /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource.
+    pub fn bases(&self, around: &Surroundings<'_>) -> Vec<(RecordKey, Basis)> {
+        let basis = |stack: &StackPlan| {
+            let mut basis = stack.basis.clone()?;
+            let losing = self
+                .affected_readers(stack, around)
+                .into_iter()
+                .filter(|reader| reader.effect == ReaderEffect::Loses);
+            basis.losing_readers =
+                Some(losing.map(|reader| format!("{}/{}", reader.stack, reader.region)).collect());
+            Some((stack.key().clone(), basis))
+        };
+        self.stacks.iter().filter_map(basis).collect()
     }
 
     /// Returns the warnings about those readers, for a run whose plan nobody sees.
@@ -238,6 +340,17 @@ pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract
         format!(
             "these stacks read outputs of {key}, and keep their values: {}",
             abridged(&names, NAMED, ", ")
+        )
+    })
+}
+
+/// Returns a warning that names the outputs of a destroyed stack which stacks of CloudFormation may read from its proxy stack.
+pub fn warning_of_proxy_readers(key: &RecordKey, record: &Record) -> Option<String> {
+    let outputs = Vec::from_iter(record.proxy_outputs());
+    (!outputs.is_empty()).then(|| {
+        format!(
+            "stacks of CloudFormation may read these outputs of {key}, and keep their values: {}",
+            abridged(&outputs, NAMED, ", ")
         )
     })
 }

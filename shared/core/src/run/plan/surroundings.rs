@@ -63,6 +63,10 @@ impl RunPlan<'_> {
             match &stack.work {
                 Work::Deploy(deployment) => {
                     questions.add_deployment(deployment, timing);
+                    if stack.reason().leaves() {
+                        let partners = destinations(key, stack.record()).into_iter();
+                        questions.partners.extend(partners.filter(|partner| !self.has(partner)));
+                    }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
                     let shows_readers = is_shown && (stack.may_delete() || stack.reason().leaves());
                     questions.all_records |= shows_consumers || shows_readers || stack.disturbs_outputs();

@@ -17,6 +17,8 @@ pub struct Pruning<'p> {
     deployed: Vec<(RecordKey, &'p str)>,
     /// The stacks that are in the run already, because their resources move.
     move_sources: &'p BTreeSet<RecordKey>,
+    /// The stacks outside of the run that may be the new names of others, each with its stage.
+    successors: Vec<(&'p RecordKey, &'p str)>,
 }
 
 /// What becomes of a stack that has left the app.
@@ -36,7 +38,15 @@ impl<'p> Pruning<'p> {
     ) -> Self {
         let stacks = selection.stacks.iter().map(|stack| (stack.key(), stack.stage.as_str()));
         let deployed = stacks.filter(|(key, _)| !move_sources.contains(key)).collect();
-        Self { name, is_asked_for, app: &selection.app, deployed, move_sources }
+        Self { name, is_asked_for, app: &selection.app, deployed, move_sources, successors: Vec::new() }
+    }
+
+    /// Keeps the stacks whose resources `auto` could move to a new stack, if only that were selected.
+    pub fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
+        let known = records.iter().map(|(key, _)| *key).chain(self.deployed.iter().map(|(key, _)| key));
+        let known: BTreeSet<&RecordKey> = known.collect();
+        let new = selection.unselected.iter().filter(|(key, _)| !known.contains(key));
+        self.successors = new.map(|(key, stage)| (key, stage.as_str())).collect();
     }
 
     /// Returns the stacks that seem to have left. Their records have the last word.
@@ -54,9 +64,16 @@ impl<'p> Pruning<'p> {
         let app = record.deploy()?.app.filter(|app| app.name == self.name)?;
         let of_stage = self.deployed.iter().filter(|(_, stage)| *stage == app.stage);
         let of_stage: BTreeSet<RecordKey> = of_stage.map(|(key, _)| key.clone()).collect();
-        let is_destroyed = self.is_asked_for && !of_stage.is_empty();
+        let may_succeed =
+            |(new, stage): &&(&RecordKey, &str)| *stage == app.stage && new.region == key.region;
+        let successor = self.successors.iter().find(may_succeed);
+        let is_destroyed = self.is_asked_for && !of_stage.is_empty() && successor.is_none();
         let outcome = if is_destroyed {
             "it is destroyed".to_owned()
+        } else if let Some((new, _)) = successor {
+            format!(
+                "it stays, because its resources may belong to the new stack {new}, which is not selected"
+            )
         } else if of_stage.is_empty() {
             format!(
                 "it stays, because no stack of its stage is deployed; `cdkdctl destroy {}` destroys it",
@@ -95,6 +112,7 @@ mod tests {
             app: &app,
             deployed,
             move_sources: &[key("Renamed")].into(),
+            successors: Vec::new(),
         });
     }
 
@@ -106,6 +124,20 @@ mod tests {
         let stored = stacks.map(|(key, app)| (key, RecordReferences::of(&record(app, "Dev"))));
         let records: Vec<Extract<'_>> = stored.iter().map(|(key, record)| (key, Ok(record))).collect();
         with_pruning(true, |pruning| assert_eq!(pruning.candidates(&records), [&key("Old")]));
+    }
+
+    #[test]
+    fn a_stack_stays_while_its_resources_may_belong_to_a_new_one_outside_of_the_run() {
+        for (stage, stays) in [("Dev", true), ("Prod", false)] {
+            let selection =
+                Selection { unselected: [(key("New"), stage.to_owned())].into(), ..Selection::default() };
+            let none = BTreeSet::new();
+            let mut pruning = Pruning::new("shop", true, &selection, &none);
+            pruning.deployed.push((key("Dev-Api"), "Dev"));
+            pruning.keep_for_moves(&selection, &[]);
+            let decision = pruning.decide(&key("Old"), &record("shop", "Dev")).unwrap();
+            assert_eq!(decision.destroyed_after.is_none(), stays);
+        }
     }
 
     #[test]

@@ -24,6 +24,9 @@ pub fn id(key: &RecordKey) -> String {
 /// A stack, and the stacks of the run that it uses.
 pub type Needs<'u> = (&'u RecordKey, Vec<&'u RecordKey>);
 
+/// The positions of stacks, each with that of one which it uses.
+type Pairs = BTreeSet<(usize, usize)>;
+
 /// Which stacks of a run use which others. There is never a circle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Uses {
@@ -60,11 +63,15 @@ impl Uses {
             std::array::from_fn(|_| BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((place(key)?, record))).collect();
-        let held = if Safeguard::OrderByHolds.is_on() {
+        let (mut held, mut exported) = if Safeguard::OrderByHolds.is_on() {
             consumers_and_owners(&stacks, &records)
         } else {
-            BTreeSet::new()
+            (Pairs::new(), Pairs::new())
         };
+        // A destroy withdraws all exports before its first delete, so that any other edge may go before theirs.
+        if operation != RunOperation::Destroy {
+            held.append(&mut exported);
+        }
         for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let sources = imports.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
@@ -89,7 +96,9 @@ impl Uses {
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
-        for (user, producer) in [strong, returning, held, moving, weak, declared].into_iter().flatten() {
+        for (user, producer) in
+            [strong, returning, held, moving, weak, declared, exported].into_iter().flatten()
+        {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
             }
@@ -173,8 +182,8 @@ impl Uses {
 }
 
 /// Returns the positions of the stacks that hold a resource, each with that of its owner. The value may have come through other
-/// stacks, or from CloudFormation, and the resource may have moved since.
-fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> BTreeSet<(usize, usize)> {
+/// stacks, or from CloudFormation, and the resource may have moved since. The second set has the stacks that export such a value.
+fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (Pairs, Pairs) {
     let region = |at: usize| stacks.get(at).map(|key| &key.region);
     let (mut owners, mut exporters) = (BTreeMap::new(), BTreeMap::new());
     for &(at, record) in records {
@@ -188,16 +197,18 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> B
         owners.extend(moved.map(|(_, state)| ((region(at), fingerprint(state)), at)));
         exporters.extend(record.owned_names().into_iter().map(|name| ((region(at), name), at)));
     }
-    let mut pairs = BTreeSet::new();
+    let (mut held, mut exported) = (Pairs::new(), Pairs::new());
     for &(at, record) in records {
-        let values = holds::of(record).into_values().chain(record.origins().values().cloned()).flatten();
-        let of_resources =
-            values.flat_map(|it| it.resources).filter_map(|(it, _)| owners.get(&(region(at), it)));
+        for (pairs, values) in [(&mut held, holds::of(record)), (&mut exported, record.origins().clone())] {
+            let resources = values.into_values().flatten().flat_map(|it| it.resources);
+            let of_resources = resources.filter_map(|(it, _)| owners.get(&(region(at), it)));
+            pairs.extend(of_resources.map(|owner| (at, *owner)));
+        }
         let names = record.reads::<CfnImport>().unwrap_or_default().into_iter();
         let of_names = names.filter_map(|it| exporters.get(&(region(at), it.export_name)));
-        pairs.extend(of_resources.chain(of_names).map(|owner| (at, *owner)));
+        held.extend(of_names.map(|owner| (at, *owner)));
     }
-    pairs
+    (held, exported)
 }
 
 #[cfg(test)]

@@ -333,6 +333,10 @@ impl DeployTask {
         order
     }
 
+    pub fn leaving_stacks(&self) -> Vec<RecordKey> {
+        self.stacks.iter().filter(|stack| stack.reason.leaves()).map(StackConfig::key).collect()
+    }
+
     /// Whether exports in use are retired, if the templates no longer have them.
     pub fn retires(&self) -> bool {
         self.options.on_export_removal == OnExportRemoval::Retire
