@@ -59,10 +59,6 @@ fn p33_a_renamed_stack_gets_a_new_rule_on_the_bus_that_is_named_after_it() {
         });
         Stack::with(name, &resources)
     };
-    let rules = |bus: &str| {
-        let listed = world.aws.api().json(Json::Events, "ListRules", &json!({ "EventBusName": bus }));
-        listed.ok().map(|listed| listed["Rules"].as_array().map_or(0, Vec::len))
-    };
     world.deploy(app("BusOld"));
     let jobs = world.physical_id("BusOld", "Jobs");
     let check = fill(&world, &jobs);
@@ -70,7 +66,11 @@ fn p33_a_renamed_stack_gets_a_new_rule_on_the_bus_that_is_named_after_it() {
     let run =
         world.deploy_with(app("BusNew"), json!({ "moveResources": { "resources": { "BusOld": "BusNew" } } }));
     assert_eq!(run.outcomes(), ["BusNew deployed", "BusOld destroyed"], "{}", run.outcome);
-    assert_eq!((rules("BusOld"), rules("BusNew")), (None, Some(1)));
+    let api = world.aws.api();
+    let buses = api.json(Json::Events, "ListEventBuses", &json!({})).unwrap().to_string();
+    assert!(buses.contains("BusNew") && !buses.contains("BusOld"), "{buses}");
+    let rules = api.json(Json::Events, "ListRules", &json!({ "EventBusName": "BusNew" })).unwrap();
+    assert_eq!(rules["Rules"].as_array().unwrap().len(), 1);
     check();
 }
 
