@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::app::{Edit, Slot, StackName, is_default};
 use crate::aws::faults::Fault;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct History {
     /// This decides how long each request takes.
     pub seed: u64,
@@ -20,6 +20,12 @@ pub struct History {
     /// With this, a run of a few stacks works in waves as a large one does.
     #[serde(default, rename = "stacksPerWave")]
     pub stacks_per_wave: Option<usize>,
+    /// The stack that is in a second region.
+    #[serde(default)]
+    pub abroad: Option<StackName>,
+    /// Whether the steps after the first only move queues, so that none may come or go.
+    #[serde(default, rename = "onlyMoves")]
+    pub only_moves: bool,
     pub steps: Vec<Step>,
 }
 
@@ -27,9 +33,17 @@ pub struct History {
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let steps: Vec<String> = self.steps.iter().map(|step| json!(step).to_string()).collect();
-        let off = self.switched_off.map(|it| format!(" \"switchedOff\": {},", json!(it))).unwrap_or_default();
-        let waves = self.stacks_per_wave.map(|it| format!(" \"stacksPerWave\": {it},")).unwrap_or_default();
-        write!(f, "{{\"seed\": {},{off}{waves} \"steps\": [\n{}\n]}}", self.seed, steps.join(",\n"))
+        write!(f, "{{\"seed\": {},", self.seed)?;
+        let settings = [
+            ("switchedOff", json!(self.switched_off)),
+            ("stacksPerWave", json!(self.stacks_per_wave)),
+            ("abroad", json!(self.abroad)),
+            ("onlyMoves", json!(self.only_moves.then_some(true))),
+        ];
+        for (name, value) in settings.iter().filter(|(_, value)| !value.is_null()) {
+            write!(f, " \"{name}\": {value},")?;
+        }
+        write!(f, " \"steps\": [\n{}\n]}}", steps.join(",\n"))
     }
 }
 
@@ -67,6 +81,8 @@ pub enum Action {
     Plan(Deploy),
     /// Deploys the plan that was saved last.
     DeployPlan,
+    /// Deploys a plan whose id no dry run has returned.
+    DeployUnknownPlan,
     Redeploy(Redeploy),
     Rollback(Rollback),
     /// Two hours pass, and the schedule sweeps twice.
@@ -75,7 +91,7 @@ pub enum Action {
     SetRule(Rule, StackName),
     Destroy(Destroy),
     /// Takes stacks over from CloudFormation or from the cdkd command line tool.
-    Adopt(Vec<StackName>),
+    Adopt(Adopt),
     Release(Release),
     Scrub(Vec<StackName>),
     /// Collects garbage on three days, so that marked assets are deleted.
@@ -100,6 +116,20 @@ pub enum Rule {
     NamedDataLoss,
     /// The review function refuses every plan.
     Review,
+    /// The review function refuses a plan that creates a queue in the stack.
+    NoNewQueue,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Adopt {
+    pub stacks: Vec<StackName>,
+    /// Whether it needs an approval, which nobody gives.
+    #[serde(skip_serializing_if = "is_default")]
+    pub needs_approval: bool,
+    /// Whether a dry run comes first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_planned: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -114,6 +144,9 @@ pub struct Rollback {
     pub stacks: Vec<StackName>,
     #[serde(skip_serializing_if = "is_default")]
     pub options: Options,
+    /// Whether a dry run comes first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_planned: bool,
 }
 
 /// How the cdkd command line tool writes a record.
@@ -163,6 +196,9 @@ pub struct Deploy {
     pub is_named: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub prunes: bool,
+    /// Whether the stacks without resources are in the assembly too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_empty_stacks: bool,
     /// Whether new stacks expire after an hour.
     #[serde(skip_serializing_if = "is_default")]
     pub expires: bool,
@@ -180,6 +216,9 @@ pub struct Redeploy {
     /// The resource of the first stack to forget.
     #[serde(skip_serializing_if = "is_default")]
     pub forget: Option<Slot>,
+    /// Whether a dry run comes first.
+    #[serde(rename = "isPlanned", skip_serializing_if = "is_default")]
+    pub is_planned: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -199,6 +238,9 @@ pub struct Destroy {
     /// Whether a dry run comes first, whose id the destroy names if there is one.
     #[serde(skip_serializing_if = "is_default")]
     pub is_planned: bool,
+    /// Whether it names the plan of an earlier destroy, which may have been for other stacks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub names_earlier_plan: bool,
     /// The resource of the first stack whose data may go.
     #[serde(skip_serializing_if = "is_default")]
     pub allow_data_loss: Option<Slot>,

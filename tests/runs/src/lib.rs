@@ -79,6 +79,7 @@ impl History {
 
     fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {
         account.lambda.stacks_per_wave.set(self.stacks_per_wave);
+        account.abroad.set(self.abroad);
         let played =
             AssertUnwindSafe(|| runtime::run(self.seed, Box::pin(play::play(account, self, finishes))));
         safeguard::without(self.switched_off, || panic::catch_unwind(played)).unwrap_or_else(|panic| {
@@ -125,13 +126,20 @@ pub struct Search {
     /// What the histories leave out.
     pub without: Vec<Feature>,
     pub switched_off: Option<Safeguard>,
+    /// Whether the histories only move queues between two stacks.
+    pub only_moves: bool,
     /// Whether it plays all histories. Otherwise it ends soon after the first that fails.
     pub goes_on: bool,
 }
 
 impl Search {
     pub fn history(&self, seed: u64) -> History {
-        History { switched_off: self.switched_off, ..generate::history(seed, &self.without) }
+        let history = if self.only_moves {
+            generate::moves::history(seed)
+        } else {
+            generate::history(seed, &self.without)
+        };
+        History { switched_off: self.switched_off, ..history }
     }
 }
 

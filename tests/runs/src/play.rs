@@ -1,22 +1,23 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
+mod moves;
 mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
+use cdkd_core::input::options::{Approval, OnExportChange, OnExportRemoval, Options};
 use serde_json::{Value, json};
 
 use crate::app::{Apps, Edit, Kind, STACKS, Setting, Slot, Source, Stack, StackName, app_of, is_nested};
 use crate::aws::cloud::queue_url;
 use crate::aws::faults::{Fault, Faults};
-use crate::aws::{ACCOUNT, ALARM, Account, REGION, UPLOADS_BUCKET};
+use crate::aws::{ACCOUNT, ALARM, Account, REGION, UPLOADS_BUCKET, region_of};
 use crate::check::{Checker, Invariant, Reason, Violation};
-use crate::history::{Action, Deploy, Destroy, History, Redeploy, Step};
+use crate::history::{Action, Adopt, Deploy, Destroy, History, Redeploy, Step};
 use crate::others::{self, Addition};
 use crate::rollback::Past;
-use crate::run::{Command, Intent, Run};
+use crate::run::{Command, Intent, Run, Settings};
 use crate::synthesis::{self, TAG, WORD};
 use crate::{Coverage, release, runtime};
 
@@ -30,6 +31,10 @@ struct Player<'a> {
     uploads: u32,
     /// The deploy of the plan that was saved last.
     saved: Option<Intent>,
+    /// The id of the last plan of a destroy, with what that has shown.
+    destroy_plan: Option<(Value, Value)>,
+    /// The names of the runs that have deployed a saved plan.
+    approved_runs: BTreeSet<String>,
     past: Past,
     /// Whether a stack may have a revision that differs from every version of its app, so that nobody can say what a rollback restores.
     has_odd_revisions: bool,
@@ -42,15 +47,21 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
     let coverage = Coverage { histories: 1, ..Coverage::default() };
     let mut player = Player {
         account,
-        apps: Apps::default(),
+        apps: Apps::new(history.abroad),
         checker: Checker::default(),
         coverage,
         uploads: 0,
         saved: None,
+        destroy_plan: None,
+        approved_runs: BTreeSet::new(),
         past: Past::default(),
         has_odd_revisions: false,
         may_expire: BTreeSet::new(),
     };
+    if history.only_moves {
+        Box::pin(player.play_moves(history, finishes)).await?;
+        return Ok(player.coverage);
+    }
     for (number, step) in history.steps.iter().enumerate() {
         account.tell(|| format!("---- step {number}"));
         player.step(step).await.map_err(|violation| violation.at(number))?;
@@ -92,7 +103,7 @@ impl Player<'_> {
             Action::Plan(_) => self.save(&run),
             // The documentation says to start an interrupted adoption again.
             Action::Adopt(_) if !run.has_succeeded() && !step.faults.is_empty() => {
-                self.run(intent, None, &[]).await?;
+                self.run(Intent { preview: None, ..intent }, None, &[]).await?;
             }
             Action::CollectGarbage => {
                 for _ in 0..2 {
@@ -146,7 +157,7 @@ impl Player<'_> {
         match first.outcomes.iter().find(|(_, outcome)| is_unknown && *outcome == "failed") {
             Some((stack, _)) if self.checker.view.stack(*stack).has_journal => {
                 self.checker.discard_journal(self.account, *stack);
-                Box::pin(self.run(Intent { plans: None, ..first.intent }, None, &[])).await
+                Box::pin(self.run(Intent { preview: None, ..first.intent }, None, &[])).await
             }
             _ => Ok((first, reason)),
         }
@@ -196,19 +207,20 @@ impl Player<'_> {
         Ok(match action {
             Action::Nothing => None,
             Action::Deploy(deploy) => {
-                let Some(mut intent) = self.deploy(deploy) else { return Ok(None) };
-                if deploy.is_planned && intent.command == Command::Deploy {
-                    let (plan, _) = self.run(dry_run(&intent), None, &[]).await?;
-                    intent.plans = plan.result.get("plans").cloned();
-                }
-                Some(intent)
+                let intent = self.deploy(deploy);
+                self.previewed(intent, deploy.is_planned && !deploy.options.publish_only).await?
             }
             Action::Plan(deploy) => {
                 self.deploy(deploy).filter(|it| it.command == Command::Deploy).map(|it| dry_run(&it))
             }
             Action::DeployPlan => self.saved.clone(),
-            Action::Redeploy(redeploy) => self.redeploy(redeploy),
-            Action::Rollback(rollback) => self.rollback(rollback),
+            Action::DeployUnknownPlan => of(Command::Deploy, "deploy", json!({ "planId": "0".repeat(40) })),
+            Action::Redeploy(redeploy) => {
+                self.previewed(self.redeploy(redeploy), redeploy.is_planned).await?
+            }
+            Action::Rollback(rollback) => {
+                self.previewed(self.rollback(rollback), rollback.is_planned).await?
+            }
             Action::Expire => {
                 runtime::sleep(Duration::from_hours(2)).await;
                 of(Command::Upkeep, "save-state", json!({ "action": "sweep" }))
@@ -218,22 +230,13 @@ impl Player<'_> {
                 None
             }
             Action::Destroy(destroy) => Box::pin(self.planned_destroy(destroy)).await?,
-            Action::Adopt(stacks) => {
-                let stacks = self.those(stacks, |it| it.is_in_cloudformation || it.is_of_newer_tool);
-                named(
-                    of(
-                        Command::Adopt,
-                        "deploy",
-                        json!({ "adopt": true, "stacks": stacks, "region": REGION }),
-                    ),
-                    stacks,
-                )
-            }
+            Action::Adopt(adopt) => self.previewed(self.adopt(adopt), adopt.is_planned).await?,
             Action::Release(wanted) => {
                 // `cdkdctl` asks for the rules before CloudFormation imports anything, which this release does not.
                 let is_free = self.checker.rule.is_none();
                 let stacks =
                     self.those(&wanted.stacks, |it| is_free && it.has_record && !it.is_in_cloudformation);
+                let stacks = stacks.into_iter().filter(|it| self.checker.is_basic(*it)).collect();
                 if let Some(intent) = named(of(Command::Release, "destroy", Value::Null), stacks) {
                     self.account.faults.take();
                     self.check(&[release::release(intent, wanted.alone).await]).await?;
@@ -257,7 +260,7 @@ impl Player<'_> {
             Action::Unlock(stack) => of(
                 Command::Upkeep,
                 "save-state",
-                json!({ "action": "unlock", "stack": stack, "region": REGION }),
+                json!({ "action": "unlock", "stack": stack, "region": region_of(*stack) }),
             ),
             Action::EarlierRelease => {
                 if self.checker.is_at_rest() {
@@ -276,6 +279,39 @@ impl Player<'_> {
         })
     }
 
+    /// Lets a dry run come first if that is wanted, and gives the intent what it has told.
+    async fn previewed(
+        &mut self,
+        intent: Option<Intent>,
+        is_wanted: bool,
+    ) -> Result<Option<Intent>, Violation> {
+        let Some(mut intent) = intent else { return Ok(None) };
+        if is_wanted {
+            let (plan, _) = Box::pin(self.run(dry_run(&intent), None, &[])).await?;
+            intent.preview = Some(plan.preview());
+        }
+        Ok(Some(intent))
+    }
+
+    fn adopt(&self, adopt: &Adopt) -> Option<Intent> {
+        let stacks = self.those(&adopt.stacks, |it| it.is_in_cloudformation || it.is_of_newer_tool);
+        stacks.first()?;
+        let mut input = json!({ "adopt": true, "stacks": stacks, "region": REGION });
+        let mut options = Options::default();
+        if adopt.needs_approval {
+            options.require_approval = Approval::AnyChange;
+            input["options"] = json!(options);
+        }
+        Some(Intent {
+            command: Command::Adopt,
+            machine: "deploy",
+            input,
+            stacks,
+            options,
+            ..Intent::default()
+        })
+    }
+
     fn those(
         &self,
         stacks: &[StackName],
@@ -291,7 +327,12 @@ impl Player<'_> {
                 let (seen, version) =
                     (self.checker.view.stack(name).clone(), self.checker.version_of(&stack));
                 let has_assets = stack.resources.values().any(|resource| resource.kind == Kind::Layer);
-                if seen.exists() || seen.has_proxy || has_assets {
+                if seen.exists()
+                    || seen.has_proxy
+                    || has_assets
+                    || !stack.is_basic()
+                    || region_of(name) != REGION
+                {
                     return None;
                 }
                 others::cdk_deploy(self.account, name, &stack, version);
@@ -301,6 +342,7 @@ impl Player<'_> {
                 let seen = self.checker.view.stack(name).clone();
                 // The documentation forbids the tool for a stack with a proxy stack.
                 let fits = self.checker.is_plain(name)
+                    && self.checker.is_basic(name)
                     && seen.has_record
                     && !seen.has_proxy
                     && !seen.is_in_cloudformation;
@@ -339,12 +381,13 @@ impl Player<'_> {
         &mut self,
         app: &BTreeMap<StackName, Stack>,
         tag: Option<u8>,
+        empty: &BTreeSet<StackName>,
     ) -> (String, BTreeMap<StackName, usize>) {
         let tagged = |stack: &Stack| Stack { tag: tag.or(stack.tag), ..stack.clone() };
         let versions =
             app.iter().map(|(name, stack)| (*name, self.checker.version_of(&tagged(stack)))).collect();
         self.uploads += 1;
-        for (file, content) in synthesis::assembly(app, &versions) {
+        for (file, content) in synthesis::assembly(app, &versions, empty) {
             self.account.s3.borrow_mut().write(
                 UPLOADS_BUCKET,
                 &format!("{}/{file}", self.uploads),
@@ -367,7 +410,10 @@ impl Player<'_> {
             }
         }
         stacks.first()?;
-        let (assembly, mut versions) = self.upload(&app, deploy.tag);
+        let absent: BTreeSet<_> =
+            STACKS.into_iter().filter(|it| app_of(*it) == deploy.app && !app.contains_key(it)).collect();
+        let empty = if deploy.has_empty_stacks { absent.clone() } else { BTreeSet::new() };
+        let (assembly, mut versions) = self.upload(&app, deploy.tag, &empty);
         versions.retain(|name, _| stacks.contains(name));
         let view = &self.checker.view;
         // Only a queue with a generated name is sure to be replaced, and to hold data.
@@ -387,7 +433,7 @@ impl Player<'_> {
         for name in stacks.iter().filter(|_| deploy.adopts_resources) {
             for (slot, resource) in app[name].resources.iter().filter(|(slot, _)| !is_nested(**slot)) {
                 let Source::Word(word) = resource.name else { continue };
-                let url = queue_url(&resource.queue_name(&format!("w{word}")));
+                let url = queue_url(region_of(*name), &resource.queue_name(&format!("w{word}")));
                 if self.checker.is_of_nobody(&url)
                     && !view.stack(*name).ids.contains_key(&resource.path(*slot))
                 {
@@ -397,8 +443,6 @@ impl Player<'_> {
             }
         }
         let parameter = deploy.parameter.map(|number| format!("p{number}"));
-        let absent: BTreeSet<_> =
-            STACKS.into_iter().filter(|it| app_of(*it) == deploy.app && !app.contains_key(it)).collect();
         let moves = deploy.moves_equal || !mapping.is_empty();
         let input = json!({
             "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
@@ -424,10 +468,20 @@ impl Player<'_> {
                 .copied()
                 .filter(|it| {
                     stacks.iter().any(|own| view.are_partners(*it, *own))
-                        || deploy.prunes && view.stack(*it).has_record
+                        || (deploy.prunes || moves && empty.contains(it)) && view.stack(*it).has_record
                 })
                 .collect(),
             absent,
+            empty,
+            settings: Some(Settings {
+                is_named: deploy.is_named || deploy.prunes,
+                notifies: deploy.notifies,
+                watches_alarm: deploy.alarm.is_some(),
+                expires: deploy.expires,
+                use_cdk_bootstrap_assets: deploy.options.use_cdk_bootstrap_assets,
+            }),
+            prunes: deploy.prunes,
+            is_auto: deploy.moves_equal,
             has_alarm: deploy.alarm == Some(true),
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
         })
@@ -452,15 +506,16 @@ impl Player<'_> {
                 let places = selected
                     .iter()
                     .flat_map(|to| app[to].resources.iter().map(move |(slot, it)| (*to, *slot, it)));
-                let places: Vec<_> =
-                    places.filter(|(.., it)| (it.kind, it.mark) == (resource.kind, resource.mark)).collect();
+                let places: Vec<_> = places
+                    .filter(|(to, _, it)| it.is_like(resource) && region_of(*to) == region_of(from))
+                    .collect();
                 let &[(to, new, _)] = places.as_slice() else { continue };
                 let has = |stack, slot| self.checker.view.stack(stack).ids.contains_key(&resource.path(slot));
                 // A logical id can be used again only in a later deploy (docs/moves.md).
                 let is_in_use = app
                     .get(&from)
                     .and_then(|it| it.resources.get(slot))
-                    .is_some_and(|it| it.kind == resource.kind);
+                    .is_some_and(|it| it.path(*slot) == resource.path(*slot));
                 if has(from, *slot) && !has(to, new) && !is_in_use {
                     mapping.insert(
                         format!("{from}.{}", resource.path(*slot)),
@@ -476,13 +531,13 @@ impl Player<'_> {
     fn save(&mut self, plan: &Run) {
         let Some(id) = plan.output.get("planId") else { return };
         let input = tidied(json!({ "planId": id, "allowDataLoss": plan.intent.input["allowDataLoss"] }));
-        let (plans, is_outdated) = (plan.result.get("plans").cloned(), Some(false));
         self.saved = Some(Intent {
             command: Command::Deploy,
             machine: "deploy",
             input,
-            plans,
-            is_outdated,
+            approved: Some(plan.preview().plans),
+            is_outdated: Some(false),
+            previews: None,
             ..plan.intent.clone()
         });
     }
@@ -490,18 +545,26 @@ impl Player<'_> {
     /// Returns the logical id and the physical id of a resource that a stack has published outside of its nested stack.
     fn resource(&self, stack: Option<&StackName>, slot: Option<Slot>) -> Option<(String, String)> {
         let (stack, slot) = (*stack?, slot.filter(|slot| !is_nested(*slot))?);
-        let path = self.checker.published(stack)?.resources.get(&slot)?.path(slot);
+        let resource = self.checker.published(stack)?.resources.get(&slot)?;
+        // A function cannot leave without its version and its alias.
+        if resource.kind == Kind::Function {
+            return None;
+        }
+        let path = resource.path(slot);
         Some((path.clone(), self.checker.view.stack(stack).ids.get(&path)?.clone()))
     }
 
     fn redeploy(&self, redeploy: &Redeploy) -> Option<Intent> {
-        let stacks = self.those(&redeploy.stacks, |it| it.has_record);
+        let mut stacks = self.those(&redeploy.stacks, |it| it.has_record);
+        // A redeploy names the stacks of one region.
+        let region = region_of(*stacks.first()?);
+        stacks.retain(|it| region_of(*it) == region);
         let forget = self.resource(stacks.first(), redeploy.forget).filter(|_| stacks.len() == 1);
         let (forget, kept): (Vec<_>, _) = forget.into_iter().unzip();
         let options = Options { previous_parameters: true, ..redeploy.options.clone() };
-        let input =
-            tidied(json!({ "redeploy": true, "stacks": stacks, "forget": forget, "options": options }));
-        stacks.first()?;
+        let input = tidied(
+            json!({ "redeploy": true, "stacks": stacks, "region": region, "forget": forget, "options": options }),
+        );
         Some(Intent {
             command: Command::Redeploy,
             machine: "deploy",
@@ -547,24 +610,18 @@ impl Player<'_> {
         self.account.cloud.borrow_mut().allows_all = true;
         self.set_rule(None);
         let of_tool = self.those(&STACKS, |it| it.is_of_newer_tool).into_iter().collect();
-        self.step(&Step { action: Action::Adopt(of_tool), ..Step::default() }).await?;
-        let mut are_deployed = true;
+        let adopt = Adopt { stacks: of_tool, ..Adopt::default() };
+        self.step(&Step { action: Action::Adopt(adopt), ..Step::default() }).await?;
         for app in [0, 1] {
-            are_deployed &= self.deploy_last_or_the_one_before(app).await?;
+            self.deploy_last_or_the_one_before(app).await?;
         }
         self.account.tell(|| "---- everything is destroyed".to_owned());
         self.checker.remove_stacks_of_cloudformation(self.account);
         if let Some(intent) = self.destroy(&Destroy { stacks: STACKS.to_vec(), ..Destroy::default() })
             && let (Run { failure: Some(failure), .. }, _) = self.run(intent, None, &[]).await?
         {
-            // The checker has confirmed the reason. The app that could lift the protection no longer has the stack or is refused, and
-            // only an app that can be deployed and has one of its stacks finishes or undoes a move.
-            let absent = STACKS.into_iter().filter(|it| !self.apps.valid(app_of(*it)).contains_key(it));
-            let is_abandoned =
-                absent.clone().any(|one| absent.clone().any(|it| self.checker.view.are_partners(one, it)));
-            if failure.code == "TerminationProtected"
-                || failure.code == "CannotMove" && (!are_deployed || is_abandoned)
-            {
+            // The checker has confirmed the reason. The app that could lift the protection no longer has the stack or is refused.
+            if failure.code == "TerminationProtected" {
                 return Ok(());
             }
             let what = format!("the destroy of all stacks fails with {}", failure.code);
@@ -573,8 +630,8 @@ impl Player<'_> {
         self.checker.check_nothing_is_left(self.account)
     }
 
-    /// Returns `false` if the app is refused for a lasting reason.
-    async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<bool, Violation> {
+    /// An app may be refused for a lasting reason, but not for what earlier runs have left unfinished.
+    async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<(), Violation> {
         let options = Options {
             on_export_change: OnExportChange::Follow,
             on_export_removal: OnExportRemoval::Retire,
@@ -590,11 +647,11 @@ impl Player<'_> {
             self.apps.edit(repairs.as_flattened());
             let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
             else {
-                return Ok(true);
+                return Ok(());
             };
             match self.run(intent, None, &[]).await? {
                 (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
-                (run, _) => return Ok(run.failure.is_none()),
+                _ => return Ok(()),
             }
         }
         Err(Violation::new(
@@ -606,5 +663,5 @@ impl Player<'_> {
 }
 
 fn dry_run(deploy: &Intent) -> Intent {
-    Intent { command: Command::Plan, machine: "plan", ..deploy.clone() }
+    Intent { command: Command::Plan, machine: "plan", previews: Some(deploy.command), ..deploy.clone() }
 }

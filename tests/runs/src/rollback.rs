@@ -6,14 +6,15 @@ use serde_json::Value;
 
 use crate::app::{STACKS, StackName, app_of};
 use crate::aws::cloud::text;
-use crate::aws::{REGION, RUNS_BUCKET, account};
+use crate::aws::{RUNS_BUCKET, account, region_of};
 use crate::check::view::View;
 use crate::check::{Invariant, Violation};
 use crate::run::{Command, Run};
 use crate::synthesis::{DEFAULT_WORD, VERSION, WORD};
 
 fn document(run: &Run, name: &str) -> Value {
-    let key = format!("runs/{}/{name}", run.name());
+    let prefix = if run.intent.machine == "plan" { "plan~" } else { "" };
+    let key = format!("runs/{prefix}{}/{name}", run.name());
     let found = account().s3.borrow().current(RUNS_BUCKET, &key).map(|it| serde_json::from_slice(&it.body));
     found.and_then(Result::ok).unwrap_or_default()
 }
@@ -25,7 +26,7 @@ pub fn complete(run: &mut Run) {
     for stack in task["stacks"].as_array().into_iter().flatten().filter(|it| it["follows"] != true) {
         let Ok(name) = text(stack, "stack").parse() else { continue };
         let folder = if stack["templates"].get("assets").is_some() { "rewritten" } else { "templates" };
-        let template = document(run, &format!("{folder}/{REGION}/{name}.json"));
+        let template = document(run, &format!("{folder}/{}/{name}.json", region_of(name)));
         let version =
             template["Outputs"][VERSION]["Value"]["Fn::Join"][1][0].as_str().and_then(|it| it.parse().ok());
         let Some(version) = version else {

@@ -30,10 +30,33 @@ pub enum Command {
     Other,
 }
 
+/// What a deploy sets in its stacks besides their templates.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct Settings {
+    pub is_named: bool,
+    pub notifies: bool,
+    pub watches_alarm: bool,
+    pub expires: bool,
+    pub use_cdk_bootstrap_assets: Option<bool>,
+}
+
+/// What a dry run has told.
+#[derive(Clone, Debug)]
+pub struct Preview {
+    /// The plans as they are shown.
+    pub plans: Value,
+    /// The codes of the errors that it has foreseen.
+    pub refusals: Vec<String>,
+}
+
 /// What somebody wants of a run.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Intent {
     pub command: Command,
+    /// The command of which it is the dry run.
+    pub previews: Option<Command>,
     /// The state machine or the function, without `cdkd-`.
     pub machine: &'static str,
     pub input: Value,
@@ -43,13 +66,19 @@ pub struct Intent {
     pub versions: BTreeMap<StackName, usize>,
     /// The stacks of the app that it does not have now.
     pub absent: BTreeSet<StackName>,
+    /// Those of them that are in the assembly without resources.
+    pub empty: BTreeSet<StackName>,
     /// The stacks that the app no longer has, and out of which resources are to move.
     pub former: BTreeSet<StackName>,
     /// The other stacks that the app no longer has, and that a move which is not finished may bring into the run.
     pub unfinished: BTreeSet<StackName>,
     pub parameter: Option<String>,
     pub options: Options,
+    pub settings: Option<Settings>,
     pub moves: bool,
+    /// Whether equal resources move although no mapping file lists them.
+    pub is_auto: bool,
+    pub prunes: bool,
     /// The old places in its mapping file.
     pub listed: BTreeSet<String>,
     pub recreate: Option<(StackName, Slot)>,
@@ -59,8 +88,12 @@ pub struct Intent {
     pub kept: BTreeSet<String>,
     /// The physical id of a queue that may go although the loss of other data is refused.
     pub may_lose: Option<String>,
-    /// What a dry run has planned just before.
-    pub plans: Option<Value>,
+    /// What a dry run has told just before.
+    pub preview: Option<Preview>,
+    /// The plans that the user has seen together with the id that it names.
+    pub approved: Option<Value>,
+    /// Whether an alarm has started it, after the deploy of a saved plan.
+    pub undoes_approved_deploy: bool,
     /// Whether it names a saved plan, and then whether anything has happened since that was saved.
     pub is_outdated: Option<bool>,
     /// The name of the execution, if cdkd has started it.
@@ -74,6 +107,22 @@ pub struct Intent {
 impl Intent {
     pub fn is_rollback(&self) -> bool {
         self.input.get("rollbackTo").is_some()
+    }
+
+    /// Whether cdkd has started it, after an alarm or an expiry.
+    pub const fn is_unattended(&self) -> bool {
+        self.name.is_some()
+    }
+
+    /// Returns the stacks that its input names.
+    pub fn named_stacks(&self) -> BTreeSet<StackName> {
+        serde_json::from_value(self.input["stacks"].clone()).unwrap_or_default()
+    }
+
+    /// Whether a stack is to leave cdkd.
+    pub fn removes(&self, stack: StackName) -> bool {
+        matches!(self.command, Command::Destroy | Command::Release) && self.stacks.contains(&stack)
+            || self.former.contains(&stack)
     }
 
     pub fn follows(&self) -> bool {
@@ -113,6 +162,21 @@ impl Run {
 
     pub fn outcome(&self, stack: StackName) -> &str {
         self.outcomes.get(&stack).map_or("", String::as_str)
+    }
+
+    /// Whether the result says that a failed create has left this resource, which cdkd may not delete without a proof (rule P2).
+    pub fn has_left_remnant(&self, id: &str) -> bool {
+        let stacks = self.result["stacks"].as_array().into_iter().flatten();
+        let mut failed = stacks.flat_map(|stack| stack["failed"].as_array().into_iter().flatten());
+        failed.any(|step| text(step, "warning").contains(&format!("`{id}`")))
+    }
+
+    /// Returns what this dry run has told.
+    pub fn preview(&self) -> Preview {
+        let lists = [&self.output["refusals"], &self.output["destroy"]["refusals"]];
+        let foreseen = lists.into_iter().filter_map(Value::as_array).flatten().map(|it| text(it, "code"));
+        let refusals = foreseen.chain(self.failure.as_ref().map(|it| it.code.as_str()));
+        Preview { plans: self.result["shown"].clone(), refusals: refusals.map(str::to_owned).collect() }
     }
 
     /// Invokes a function as a person does.

@@ -61,6 +61,10 @@ pub fn shrink(mut history: History, still_fails: impl Fn(&History) -> bool) -> H
                 }
             }
         }
+        let at_home = History { abroad: None, ..history.clone() };
+        if at_home != history && still_fails(&at_home) {
+            history = at_home;
+        }
         if history == before {
             return history;
         }

@@ -1,15 +1,19 @@
 //! Writes stacks as the CDK does: templates, nested templates, assets and their manifests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::digest::Digest;
 use serde_json::{Value, json};
 
-use crate::app::{INNER, Kind, Resource, Role, Source, Stack, StackName, is_nested};
-use crate::aws::cloud::{LAYER, PARAMETER, POWERLESS, QUEUE, TOO_LONG};
+use crate::app::{
+    ALIAS_SUFFIX, INNER, Kind, OPTIONAL, Optional, Resource, Role, Slot, Source, Stack, StackName, is_nested,
+};
+use crate::aws::cloud::{
+    self, ALIAS, CUSTOM, FUNCTION, LAYER, PARAMETER, POWERLESS, QUEUE, TOO_LONG, function_arn,
+};
 use crate::aws::cloudformation::{NESTED, macros};
 use crate::aws::lambda::EXEC_ROLE;
-use crate::aws::{ACCOUNT, CDK_BUCKET, LEAKED, REGION, SECRET, reference_to, role_arn};
+use crate::aws::{ACCOUNT, CDK_BUCKET, LEAKED, REGION, SECRET, reference_to, region_of, role_arn};
 
 /// The parameter of every stack.
 pub const WORD: &str = "Word";
@@ -20,6 +24,10 @@ pub const VERSION: &str = "Version";
 pub const TAG: &str = "team";
 /// The value of [`Source::Nothing`].
 pub const NOTHING: &str = "nothing";
+
+pub fn output_name(number: u8) -> String {
+    format!("Out{number}")
+}
 
 pub fn role_name(role: Option<Role>) -> &'static str {
     match role {
@@ -57,6 +65,13 @@ impl<'s> Templates<'s> {
         for (slot, resource) in &stack.resources {
             let definition = templates.resource(resource, is_nested(*slot));
             templates.of(is_nested(*slot))["Resources"][resource.logical_id(*slot)] = definition;
+            if resource.kind == Kind::Function {
+                templates.add_alias(*slot, resource);
+            }
+        }
+        for (number, value) in &stack.outputs {
+            templates.root["Outputs"][output_name(*number)] =
+                json!({ "Value": templates.value(value, false) });
         }
         for (name, export) in &stack.exports {
             let output = json!({ "Value": templates.value(&export.value, export.is_nested), "Export": { "Name": name } });
@@ -80,6 +95,9 @@ impl<'s> Templates<'s> {
                 .collect();
             templates.root["Resources"]["Broken"] = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": TOO_LONG }, "DependsOn": others });
         }
+        if let Some(optional) = &stack.optional {
+            templates.add_optional(optional);
+        }
         for (name, setting) in [("exports", stack.proxy_exports), ("imports", stack.proxy_imports)] {
             if let Some(is_on) = setting {
                 templates.root["Metadata"]["cdkd:proxy-stack"][name] = json!(is_on);
@@ -99,18 +117,63 @@ impl<'s> Templates<'s> {
         if is_nested { &mut self.nested } else { &mut self.root }
     }
 
+    fn add_alias(&mut self, slot: Slot, function: &Resource) {
+        let id = function.logical_id(slot);
+        let version = id.clone() + &function.version_suffix();
+        let resources = &mut self.of(is_nested(slot))["Resources"];
+        resources[&version] =
+            json!({ "Type": cloud::VERSION, "Properties": { "FunctionName": { "Ref": id } } });
+        resources[id.clone() + ALIAS_SUFFIX] = json!({ "Type": ALIAS, "Properties": {
+            "Name": "live", "FunctionName": { "Ref": id }, "FunctionVersion": { "Fn::GetAtt": [version, "Version"] },
+        } });
+    }
+
+    fn add_optional(&mut self, optional: &Optional) {
+        let operands = match optional.switch {
+            Some(mark) => {
+                let parameter = format!("Switch{mark}Value");
+                self.root["Parameters"][&parameter] = json!({ "Type": "AWS::SSM::Parameter::Value<String>", "Default": Kind::Switch.fixed_name(mark) });
+                json!([{ "Ref": parameter }, Optional::SWITCH_ON])
+            }
+            None => json!([{ "Ref": WORD }, Optional::PARAMETER_ON]),
+        };
+        self.root["Conditions"]["IsOn"] = json!({ "Fn::Equals": operands });
+        self.root["Resources"][OPTIONAL] =
+            json!({ "Type": QUEUE, "Condition": "IsOn", "Properties": { "DelaySeconds": optional.mark } });
+    }
+
     fn resource(&mut self, resource: &Resource, is_nested: bool) -> Value {
         let (value, mark) = (self.value(&resource.value, is_nested), resource.mark);
         let (type_name, mut properties) = match resource.kind {
             Kind::Queue => (QUEUE, json!({ "DelaySeconds": mark, "KmsMasterKeyId": value })),
-            Kind::Param => (
+            Kind::Param | Kind::Switch => (
                 PARAMETER,
                 json!({ "Type": "String", "Description": format!("mark {mark}"), "Value": value }),
             ),
             Kind::Layer => {
                 (LAYER, json!({ "Content": { "S3Bucket": CDK_BUCKET, "S3Key": asset_of(resource) } }))
             }
+            Kind::Function | Kind::Handler => (
+                FUNCTION,
+                json!({
+                    "Description": format!("mark {mark}"), "Environment": { "Variables": { "Value": value } },
+                    "Role": role_arn("function"), "Runtime": "nodejs22.x", "Handler": "index.handler",
+                    "Code": { "ZipFile": "exports.handler = async () => {}" },
+                }),
+            ),
+            Kind::Custom => (
+                CUSTOM,
+                json!({
+                    "ServiceToken": function_arn(&Kind::Handler.fixed_name(resource.handler)),
+                    "Description": format!("mark {mark}"), "Value": value,
+                }),
+            ),
         };
+        match resource.kind {
+            Kind::Handler => properties["FunctionName"] = json!(resource.kind.fixed_name(mark)),
+            Kind::Switch => properties["Name"] = json!(resource.kind.fixed_name(mark)),
+            _ => {}
+        }
         if resource.name != Source::Nothing {
             properties["QueueName"] = match self.value(&resource.name, is_nested) {
                 Value::String(word) => json!(resource.queue_name(&word)),
@@ -132,6 +195,10 @@ impl<'s> Templates<'s> {
             Source::Nothing => return json!(NOTHING),
             Source::Word(number) => return json!(format!("w{number}")),
             Source::Import(name) => return json!({ "Fn::ImportValue": name }),
+            Source::Read(stack, number) => {
+                let read = json!({ "StackName": stack, "Region": region_of(*stack), "OutputName": output_name(*number) });
+                return json!({ "Fn::GetStackOutput": read });
+            }
             Source::Secret => return json!(reference_to(SECRET)),
             Source::Leaked => return json!(reference_to(LEAKED)),
             Source::Parameter => (json!({ "Ref": WORD }), WORD.to_owned()),
@@ -154,16 +221,26 @@ impl<'s> Templates<'s> {
     }
 }
 
-/// Returns the stacks of the same app from which a stack imports.
+/// Returns the stacks of the same app that have to come before a stack.
 pub fn dependencies(stack: &Stack, app: &BTreeMap<StackName, Stack>) -> Vec<StackName> {
     let exports_to_it = |other: &Stack| stack.imports().iter().any(|name| other.exports.contains_key(*name));
-    app.iter().filter(|(_, other)| exports_to_it(other)).map(|(name, _)| *name).collect()
+    let is_read = |name: &StackName| stack.reads().iter().any(|(producer, _)| producer == name);
+    app.iter()
+        .filter(|(name, other)| exports_to_it(other) || is_read(name) || stack.depends_on.contains(name))
+        .map(|(name, _)| *name)
+        .collect()
 }
 
-/// Returns the files of a cloud assembly by their names. `versions` has the number of each stack's version.
+fn environment(stack: StackName) -> String {
+    format!("aws://{ACCOUNT}/{}", region_of(stack))
+}
+
+/// Returns the files of a cloud assembly by their names. `versions` has the number of each stack's version. The `empty`
+/// stacks have no resources.
 pub fn assembly(
     app: &BTreeMap<StackName, Stack>,
     versions: &BTreeMap<StackName, usize>,
+    empty: &BTreeSet<StackName>,
 ) -> BTreeMap<String, Vec<u8>> {
     let (mut files, mut artifacts) = (BTreeMap::new(), json!({}));
     for (name, stack) in app {
@@ -194,11 +271,18 @@ pub fn assembly(
         artifacts[&assets_id] =
             json!({ "type": "cdk:asset-manifest", "properties": { "file": format!("{assets_id}.json") } });
         artifacts[name.to_string()] = json!({
-            "type": "aws:cloudformation:stack", "environment": format!("aws://{ACCOUNT}/{REGION}"),
+            "type": "aws:cloudformation:stack", "environment": environment(*name),
             "dependencies": needs.collect::<Value>(), "properties": properties,
         });
         files.insert(format!("{assets_id}.json"), assets.to_string().into_bytes());
         files.insert(template_file, written(&templates.root));
+    }
+    for name in empty {
+        let file = format!("{name}.template.json");
+        artifacts[name.to_string()] = json!({
+            "type": "aws:cloudformation:stack", "environment": environment(*name), "properties": { "templateFile": file },
+        });
+        files.insert(file, b"{}".to_vec());
     }
     let manifest = json!({ "version": "36.0.0", "artifacts": artifacts });
     files.insert("manifest.json".to_owned(), manifest.to_string().into_bytes());

@@ -10,6 +10,7 @@ use cdkd_core::safeguard::Safeguard;
 use cdkd_runs::{History, Search, search};
 
 const HISTORIES: u64 = 200;
+const HISTORIES_OF_MOVES: u64 = 100;
 
 /// The state machines and functions that change stacks or their storage, with their inputs.
 const INPUTS: [(&str, Form); 7] = [
@@ -36,10 +37,7 @@ const HARMLESS: [(&str, &[&str]); 4] = [
         "it only makes a plan assume less, or a collection delete less",
         &["deploy pendingOutputs", "collect-garbage keep"],
     ),
-    (
-        "it only selects among regions, and a history has one",
-        &["drift region", "scrub region", "rebuild-index region"],
-    ),
+    ("it only selects among regions", &["drift region", "scrub region", "rebuild-index region"]),
 ];
 
 #[test]
@@ -68,6 +66,21 @@ fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
     for end in commands.map(|it| format!("{it} succeeded")).into_iter().chain(others.map(String::from)) {
         assert!(
             coverage.ends.get(&end).is_some_and(|runs| *runs >= 5),
+            "few runs end as `{end}`: {:?}",
+            coverage.ends
+        );
+    }
+}
+
+#[test]
+fn p33_a_moved_resource_has_exactly_one_owner_wherever_a_run_ends() {
+    let (coverage, found) = search(0..HISTORIES_OF_MOVES, &Search { only_moves: true, ..Search::default() });
+    if let Some(first) = found.first() {
+        panic!("{}", first.shrunk());
+    }
+    for end in ["Deploy succeeded", "Deploy stopped", "Deploy ProvisioningFailed"] {
+        assert!(
+            coverage.ends.get(end).is_some_and(|runs| *runs >= 5),
             "few runs end as `{end}`: {:?}",
             coverage.ends
         );

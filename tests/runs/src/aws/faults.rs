@@ -36,6 +36,10 @@ pub enum Mishap {
     Unavailable,
     /// The request takes effect, and its response is lost.
     Unanswered,
+    /// The request takes effect, and Cloud Control then reports that it has failed. The response of another service is lost.
+    FailsLate,
+    /// The service asks for fewer requests, and this one has no effect.
+    Throttled,
     /// The function dies after the request.
     Dies,
     /// Somebody stops the execution. Its functions work on.
@@ -59,6 +63,8 @@ pub struct Faults {
     counts: BTreeMap<Target, u32>,
     /// The mishaps that have happened.
     pub happened: Vec<Mishap>,
+    /// Whether the current request is to fail after its effect. The service that reports this resets it.
+    pub fails_late: bool,
 }
 
 impl Faults {
@@ -99,9 +105,14 @@ pub async fn serve<T>(
             return Err(failure(403, "AccessDenied", "a fault of the history"));
         }
         Mishap::Refused | Mishap::Unavailable => return Err(unavailable()),
+        Mishap::Throttled => return Err(failure(400, "ThrottlingException", "Rate exceeded")),
         _ => {}
     }
+    account.faults.borrow_mut().fails_late = mishap == Mishap::FailsLate;
     let done = effect();
+    if std::mem::take(&mut account.faults.borrow_mut().fails_late) {
+        return Err(unavailable());
+    }
     if let (Mishap::Stopped | Mishap::Killed, Some(execution)) = (mishap, &caller.execution) {
         account.executions.borrow().stop(execution);
     }

@@ -28,7 +28,7 @@ use super::cloud::{Actor, text};
 use super::faults::{self, Target};
 use super::lambda::{self, Caller};
 use super::services::{self, unknown};
-use super::{ACCOUNT, Account, REGION, REVIEWER, SECRET, account, cloudformation};
+use super::{ACCOUNT, Account, REGION, SECRET, account, cloudformation, functions, handlers, reviewer};
 use crate::runtime;
 
 /// With an address in the place of a name, the SDK writes the bucket into the path. Nothing connects to it.
@@ -103,12 +103,28 @@ fn form(text: &[u8]) -> Form {
     form_urlencoded::parse(text).into_owned().collect()
 }
 
+fn decoded(text: &str) -> String {
+    form(text.replace('+', "%2B").replace('=', "%3D").as_bytes()).into_keys().next().unwrap_or_default()
+}
+
+/// Splits an address of S3.
+pub fn path_and_query(address: &str) -> (String, Form) {
+    let address = address.trim_start_matches(ENDPOINT).trim_start_matches('/');
+    let (path, query) = address.split_once('?').unwrap_or((address, ""));
+    (decoded(path), form(query.as_bytes()))
+}
+
 async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpResponse {
     let (account, caller) = (account(), caller.as_deref());
     let header = |name: &str| request.headers().get(name).unwrap_or_default();
     // The signature names the access key, which is the name of the role, and the service.
     let scope: Vec<&str> = header("authorization").split(['=', '/']).collect();
-    let (role, service) = (scope[1], scope[4]);
+    let (role, region, service) = (scope[1], scope[3], scope[4]);
+    let actor = |role: &str| Actor {
+        role: role.to_owned(),
+        is_abroad: region != REGION,
+        ..caller.map(Caller::actor).unwrap_or_default()
+    };
     let body = request.body().bytes().unwrap_or_default();
     let refusal =
         |failure: &Failure| json!({ "Error": { "Code": failure.code, "Message": failure.message } });
@@ -128,12 +144,37 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             json!({ "AccountLimit": { "UnreservedConcurrentExecutions": 10 } }).to_string(),
             &[],
         ),
-        "lambda" if request.uri().contains(REVIEWER) => {
-            response(200, json!({ "allow": false }).to_string(), &[])
+        "lambda" if request.uri().contains(reviewer::NAME) => {
+            account.look_for(&[SECRET], body, || "the event of the review function".to_owned());
+            let event = serde_json::from_slice(body).unwrap_or_default();
+            response(200, account.reviewer.borrow_mut().answer(&event).to_string(), &[])
         }
         "ec2" => response(200, super::ec2::answer(&form(body)), &[]),
         "sns" => {
             response(200, xml(&json!({ "PublishResponse": { "PublishResult": { "MessageId": "1" } } })), &[])
+        }
+        "lambda"
+            if !(request.uri().contains("/functions/cdkd-") && request.uri().ends_with("/invocations")) =>
+        {
+            let path = decoded(request.uri().split("/functions/").nth(1).unwrap_or_default());
+            let input = serde_json::from_slice(body).unwrap_or_default();
+            let target = if request.method() == "GET" { Target::Read } else { Target::Resource };
+            let effect = || {
+                if path.ends_with("/invocations") {
+                    return handlers::invoke(&account, &actor(role), &input);
+                }
+                functions::answer(
+                    &mut account.cloud.borrow_mut(),
+                    &actor(role),
+                    request.method(),
+                    &path,
+                    &input,
+                )
+            };
+            match faults::serve(caller, (target, || format!("{} {path}", request.method())), effect).await {
+                Ok(output) => response(200, output.to_string(), &[]),
+                Err(it) => failed(&it, json!({ "__type": it.code, "message": it.message }).to_string()),
+            }
         }
         "lambda" => {
             let function = request.uri().rsplit('/').nth(1).unwrap_or_default().trim_start_matches("cdkd-");
@@ -167,7 +208,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             let action = header("x-amz-target").rsplit('.').next().unwrap_or_default();
             let input: Value = serde_json::from_slice(body).unwrap_or_default();
             let role = input["RoleArn"].as_str().and_then(|arn| arn.rsplit('/').next()).unwrap_or(role);
-            let actor = Actor { role: role.to_owned(), ..caller.map(Caller::actor).unwrap_or_default() };
+            let actor = actor(role);
             let target = match service {
                 _ if cdkd_http::needs_result(action) => Target::Read,
                 "states" => Target::Write,
@@ -177,8 +218,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                 "cloudcontrolapi" => services::cloud_control(&account, &actor, action, &input),
                 "sqs" => services::sqs(&mut account.cloud.borrow_mut(), &actor, action, &input),
                 "secretsmanager" => services::secrets_manager(action, &input),
-                // The end of a run looks for what custom resources have left.
-                "ssm" if action == "GetParametersByPath" => Ok(json!({ "Parameters": [] })),
+                "ssm" => services::parameter_store(&account.cloud.borrow(), action, &input),
                 "monitoring" => Ok(services::cloudwatch(action, account.has_alarm.get())),
                 "ecr" => Ok(services::ecr(action, &input)),
                 "states" => account.executions.borrow_mut().answer(action, &input),
@@ -208,11 +248,7 @@ fn sts(action: &str, form: &Form) -> Value {
 
 /// Answers the requests for assets, and those of `cdkdctl`.
 fn s3(account: &Account, request: &HttpRequest) -> Result<HttpResponse, Failure> {
-    let decoded =
-        |text: &str| form(text.replace('+', "%2B").as_bytes()).into_keys().next().unwrap_or_default();
-    let address = request.uri().trim_start_matches(ENDPOINT).trim_start_matches('/');
-    let (path, query) = address.split_once('?').unwrap_or((address, ""));
-    let (path, query) = (decoded(path), form(query.as_bytes()));
+    let (path, query) = path_and_query(request.uri());
     let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
     let mut s3 = account.s3.borrow_mut();
     Ok(match (request.method(), key) {
@@ -243,6 +279,6 @@ fn s3(account: &Account, request: &HttpRequest) -> Result<HttpResponse, Failure>
             let etag = s3.write(bucket, key, body, None);
             response(200, xml(&json!({ "CopyObjectResult": { "ETag": etag } })), &[("etag", &etag)])
         }
-        (method, _) => unknown(&format!("{method} {address}")),
+        (method, _) => unknown(&format!("{method} {path}")),
     })
 }

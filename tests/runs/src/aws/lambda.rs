@@ -23,6 +23,8 @@ use crate::runtime;
 
 /// The role with which resources are changed, unless their stack has its own.
 pub const EXEC_ROLE: &str = "cdkd-exec";
+/// How many revisions a stack keeps.
+pub const KEPT_REVISIONS: usize = 4;
 
 /// The invocation that makes a request.
 pub struct Caller {
@@ -35,7 +37,7 @@ pub struct Caller {
 impl Caller {
     pub fn actor(&self) -> Actor {
         let Self { execution, stack, recovers, .. } = self;
-        Actor { stack: stack.clone(), execution: execution.clone(), recovers: *recovers, role: String::new() }
+        Actor { stack: stack.clone(), execution: execution.clone(), recovers: *recovers, ..Actor::default() }
     }
 }
 
@@ -91,7 +93,7 @@ impl Lambda {
                 image_builder: None,
                 own_asset_storage: Vec::new(),
                 notice_topic: None,
-                kept_revisions: 4,
+                kept_revisions: KEPT_REVISIONS,
                 rules: self.rules.borrow().clone(),
                 state_key: None,
                 stacks_per_wave: self.stacks_per_wave.get().unwrap_or(STACKS_PER_WAVE),

@@ -6,8 +6,11 @@ pub mod cloud;
 pub mod cloudformation;
 mod ec2;
 pub mod faults;
+pub mod functions;
+pub mod handlers;
 pub mod http;
 pub mod lambda;
+pub mod reviewer;
 pub mod s3;
 mod services;
 pub mod step_functions;
@@ -18,19 +21,20 @@ use std::rc::Rc;
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::table::Storage;
 
+use crate::app::StackName;
 use crate::runtime;
 
 pub const ACCOUNT: &str = "123456789012";
 pub const REGION: &str = "us-east-1";
+pub const SECOND_REGION: &str = "eu-west-1";
 pub const STATE_BUCKET: &str = "cdkd-state-123456789012";
 pub const RUNS_BUCKET: &str = "cdkd-runs-123456789012-us-east-1";
 pub const UPLOADS_BUCKET: &str = "cdkd-uploads-123456789012-us-east-1";
 /// The bucket of `cdk bootstrap`.
 pub const CDK_BUCKET: &str = "cdk-hnb659fds-assets-123456789012-us-east-1";
 
-/// The only alarm, and the function that refuses every plan.
+/// The only alarm.
 pub const ALARM: &str = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:errors";
-pub const REVIEWER: &str = "reviewer";
 
 /// The secret that apps refer to, with its value.
 pub const SECRET: (&str, &str) = ("password", "Zq7-correct-horse-battery-staple");
@@ -44,6 +48,10 @@ pub fn reference_to((name, _): (&str, &str)) -> String {
 /// Replaces references to secrets by their values.
 pub fn revealed(text: &str) -> String {
     [SECRET, LEAKED].iter().fold(text.to_owned(), |text, it| text.replace(&reference_to(*it), it.1))
+}
+
+pub fn region_of(stack: StackName) -> &'static str {
+    if account().abroad.get() == Some(stack) { SECOND_REGION } else { REGION }
 }
 
 pub fn role_arn(name: &str) -> String {
@@ -65,8 +73,12 @@ pub struct Account {
     pub cloud: RefCell<cloud::Cloud>,
     pub cloudformation: RefCell<cloudformation::Stacks>,
     pub cloud_control: RefCell<services::Requests>,
+    pub responses: RefCell<handlers::Responses>,
+    /// The stack that is in the second region.
+    pub abroad: Cell<Option<StackName>>,
     pub lambda: lambda::Lambda,
     pub executions: RefCell<step_functions::Executions>,
+    pub reviewer: RefCell<reviewer::Reviewer>,
     pub faults: RefCell<faults::Faults>,
     /// Whether the history of the alarm says that it has gone off.
     pub has_alarm: Cell<bool>,

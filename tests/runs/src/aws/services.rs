@@ -1,4 +1,4 @@
-//! The services with the protocol AWS JSON: Cloud Control, SQS, Secrets Manager and ECR.
+//! The services with the protocol AWS JSON: Cloud Control, SQS, Parameter Store, Secrets Manager and ECR.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub fn unknown(action: &str) -> ! {
 }
 
 /// AWS names the caller that it denies.
-fn denial(actor: &Actor) -> String {
+pub fn denial(actor: &Actor) -> String {
     format!("User: arn:aws:sts::{ACCOUNT}:assumed-role/{}/cdkd is not authorized", actor.role)
 }
 
@@ -72,9 +72,18 @@ pub fn cloud_control(
     });
     let accepted = event.clone();
     match done {
+        Ok(_) if std::mem::take(&mut account.faults.borrow_mut().fails_late) => {
+            event["OperationStatus"] = json!("FAILED");
+            event["ErrorCode"] = json!("GeneralServiceException");
+            event["StatusMessage"] = json!("a fault of the history");
+        }
         Ok(_) => event["OperationStatus"] = json!("SUCCESS"),
         Err(refusal) => {
-            let code = if refusal == Refusal::NoAsset { Refusal::InvalidRequest } else { refusal };
+            let code = if matches!(refusal, Refusal::NoAsset | Refusal::InUse) {
+                Refusal::InvalidRequest
+            } else {
+                refusal
+            };
             event["OperationStatus"] = json!("FAILED");
             event["ErrorCode"] = json!(format!("{code:?}"));
             // AWS repeats what it was sent.
@@ -103,7 +112,9 @@ fn set_attributes(queue: &mut Value, input: &Value) {
 }
 
 pub fn sqs(cloud: &mut Cloud, actor: &Actor, action: &str, input: &Value) -> Result<Value, Failure> {
-    let url = input["QueueUrl"].as_str().map_or_else(|| queue_url(text(input, "QueueName")), str::to_owned);
+    let url = input["QueueUrl"]
+        .as_str()
+        .map_or_else(|| queue_url(actor.region(), text(input, "QueueName")), str::to_owned);
     let tags = cloud.resources.get(&url).map(super::cloud::Resource::tags).ok_or(Refusal::NotFound);
     let done = match action {
         "GetQueueUrl" => tags.map(|_| json!({ "QueueUrl": url })),
@@ -134,6 +145,21 @@ pub fn sqs(cloud: &mut Cloud, actor: &Actor, action: &str, input: &Value) -> Res
         Refusal::NotFound => failure(400, "QueueDoesNotExist", "The specified queue does not exist."),
         _ => failure(400, "InvalidAttributeValue", &format!("Invalid value in {}.", input["Attributes"])),
     })
+}
+
+pub fn parameter_store(cloud: &Cloud, action: &str, input: &Value) -> Result<Value, Failure> {
+    match action {
+        // The end of a run looks for what custom resources have left.
+        "GetParametersByPath" => Ok(json!({ "Parameters": [] })),
+        "GetParameter" => {
+            let found = cloud.resources.get(text(input, "Name"));
+            let value = found.ok_or_else(|| failure(400, "ParameterNotFound", ""))?.value();
+            Ok(
+                json!({ "Parameter": { "Name": input["Name"], "Type": "String", "Value": value, "Version": 1 } }),
+            )
+        }
+        _ => unknown(action),
+    }
 }
 
 pub fn secrets_manager(action: &str, input: &Value) -> Result<Value, Failure> {

@@ -1,4 +1,4 @@
-//! Checks what the runs have done to resources: whose they were, with which role, whether the plan said so, and the rollback.
+//! Checks what the runs have done to resources: whose they were, with which role, whether that was allowed, and the rollback.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use super::view::View;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, QUEUE};
+use crate::aws::{handlers, region_of};
 use crate::history::Rule;
 use crate::others::IMPORTER;
 use crate::run::{Command, Run};
@@ -51,8 +52,13 @@ impl Scene<'_> {
             detail,
         )?;
         ensure(
-            self.may_act_as(run, stack, change),
+            change.actor.role == handlers::ROLE || self.may_act_as(run, stack, change),
             ownership("a stack acts with another role than its own"),
+            detail,
+        )?;
+        ensure(
+            change.actor.region() == region_of(stack),
+            ownership("a stack acts in another region"),
             detail,
         )?;
         let Ok(serial) = change.result else { return Ok(()) };
@@ -67,9 +73,11 @@ impl Scene<'_> {
             .rule
             .filter(|(_, ruled)| *ruled == stack && !change.actor.recovers)
             .map(|(rule, _)| rule);
-        let is_saved = intent.input.get("planId").is_some() || intent.is_rollback() && intent.name.is_some();
-        let is_allowed = rule != Some(Rule::Review) && (rule != Some(Rule::SavedPlan) || is_saved);
+        let is_allowed = rule.is_none_or(|rule| self.is_permitted(run, rule));
         ensure(is_allowed, (Invariant::GuardsHold, "a run changes a resource against a rule"), detail)?;
+        if !change.actor.recovers {
+            self.check_is_planned(run, stack, change)?;
+        }
         let Some(before) = before.filter(|_| change.operation == Operation::Delete && !change.actor.recovers)
         else {
             return Ok(());
@@ -92,8 +100,6 @@ impl Scene<'_> {
             return Ok(());
         }
         let bound = |what| (Invariant::PlanIsAnUpperBound, what);
-        let is_planned = intent.plans.as_ref().is_none_or(|plans| may_delete(plans, &change.id));
-        ensure(is_planned, bound("a resource is deleted that the plan did not name"), detail)?;
         let is_data =
             before.type_name == QUEUE && self.before.stack(stack).ids.values().any(|id| *id == change.id);
         let is_refused = (Self::refuses_loss(run)
@@ -226,16 +232,4 @@ impl Scene<'_> {
         let what = (Invariant::SuccessMeansTheTemplate, "a destroyed stack leaves something");
         ensure(left.is_none() && !self.after.stack(stack).has_record, what, || format!("{stack}: {left:?}"))
     }
-}
-
-/// Whether plans say that a resource is deleted or replaced, or may be.
-fn may_delete(plans: &Value, id: &str) -> bool {
-    let items = |list: &'_ Value| list.as_array().cloned().unwrap_or_default();
-    let mut steps =
-        items(plans).into_iter().flat_map(|plan| [items(&plan["applies"]), items(&plan["deletes"])].concat());
-    steps.any(|step| {
-        let is_it = step["identifier"] == id || step["before"]["physicalId"] == id;
-        is_it
-            && (step["operation"] == "delete" || step["operation"] == "replace" || step["mayReplace"] == true)
-    })
 }

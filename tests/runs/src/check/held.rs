@@ -36,7 +36,9 @@ impl Scene<'_> {
             };
             // cdkd does not know the values of a resource that it has taken over as it is.
             let is_unknown = self.checker.adopted.contains(&resource.serial);
-            ensure(is_left || was_lost || is_unknown, held(what), || {
+            // A read holds nothing, and has checks of its own.
+            let is_read = self.checker.readers.contains(&resource.serial);
+            ensure(is_left || was_lost || is_unknown || is_read, held(what), || {
                 format!("{id} of {holder:?} has {named}")
             })?;
         }

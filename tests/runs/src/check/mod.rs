@@ -2,7 +2,12 @@
 
 mod changes;
 mod held;
+mod leaving;
+mod parts;
+mod plans;
+mod reads;
 mod refusals;
+mod releases;
 mod template;
 pub mod view;
 
@@ -12,14 +17,16 @@ use std::fmt;
 use serde_json::json;
 
 pub use self::refusals::Reason;
+use self::releases::Releases;
 use self::view::View;
 
 use crate::app::{STACKS, Source, Stack, StackName};
 use crate::aws::cloud::{Change, Operation, named_by};
-use crate::aws::{Account, STATE_BUCKET};
+use crate::aws::reviewer::Verdict;
+use crate::aws::{Account, REGION, STATE_BUCKET, region_of};
 use crate::history::Rule;
 use crate::others::IMPORTER;
-use crate::run::{Command, Run};
+use crate::run::{Command, Run, Settings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
@@ -30,6 +37,8 @@ pub enum Invariant {
     SuccessMeansTheTemplate,
     RolledBackMeansAsBefore,
     PlanIsAnUpperBound,
+    /// A dry run foresees exactly what the run right after it refuses.
+    DryRunForesees,
     /// No needless refusal: a refusal has a reason.
     NoNeedlessRefusal,
     NoDeadEnd,
@@ -98,6 +107,10 @@ struct Known {
     proxy_exports: Option<bool>,
     /// The physical ids of the resources that it has forgotten, by their paths.
     forgotten: BTreeMap<String, String>,
+    /// What the last deploy of its app has set, if that is certain.
+    settings: Option<Settings>,
+    /// Whether its app has told cdkd the dependencies of the version that it has published.
+    has_dependencies_on_record: bool,
 }
 
 #[derive(Default)]
@@ -107,12 +120,15 @@ pub struct Checker {
     /// All stacks that were ever synthesized, by the number in their output.
     versions: Vec<Stack>,
     known: BTreeMap<StackName, Known>,
+    releases: Releases,
     /// The stacks that may change each resource, by its serial. It has several while it moves.
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
+    /// The serials of the resources whose values may come from a read of an output.
+    readers: BTreeSet<u64>,
     /// The stacks that cdkd has forgotten with their proxy stacks.
     forgotten: BTreeSet<String>,
     /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
@@ -128,6 +144,8 @@ struct Scene<'a> {
     before: &'a View,
     after: &'a View,
     changes: &'a [Change],
+    /// What the review function has answered.
+    verdicts: &'a [Verdict],
     /// Whether a fault has happened.
     has_faults: bool,
 }
@@ -164,6 +182,11 @@ impl Checker {
             && self.known(stack).forgotten.is_empty()
     }
 
+    /// Whether CloudFormation and the cdkd command line tool could take a stack, as far as they are imitated.
+    pub fn is_basic(&self, stack: StackName) -> bool {
+        region_of(stack) == REGION && self.traces(stack).all(Stack::is_basic)
+    }
+
     /// Whether cdkd has deployed all stacks to their end, and each has the values that its imports have now.
     pub fn is_at_rest(&self) -> bool {
         let is_current = |(export, values): (&String, &BTreeSet<String>)| {
@@ -176,6 +199,10 @@ impl Checker {
 
     pub fn note_earlier_release(&mut self, account: &Account) {
         (self.view, self.has_earlier_records) = (View::of(account), true);
+        self.releases.lose_revisions();
+        for known in self.known.values_mut() {
+            known.has_dependencies_on_record = false;
+        }
     }
 
     /// Returns the version that a stack has published, and those that may have left traces.
@@ -218,7 +245,9 @@ impl Checker {
                 self.view.stack(*member).exports.contains_key(name)
                     || self.traces(*member).any(|it| it.exports.contains_key(name))
             };
-            if self.known(stack).imports.keys().any(|name| members.iter().any(|member| has(member, name))) {
+            let imports =
+                self.known(stack).imports.keys().any(|name| members.iter().any(|member| has(member, name)));
+            if imports || !self.producers(stack).is_disjoint(&members) {
                 members.insert(stack);
             }
         }
@@ -230,14 +259,27 @@ impl Checker {
         let (after, changes) = (View::of(account), std::mem::take(&mut account.cloud.borrow_mut().changes));
         let has_faults = !account.faults.borrow().happened.is_empty();
         self.note_owners(account, runs, (&after, &changes));
-        let scene =
-            Scene { checker: self, runs, before: &self.view, after: &after, changes: &changes, has_faults };
+        self.note_readers(runs, &after, &changes);
+        let verdicts = std::mem::take(&mut account.reviewer.borrow_mut().verdicts);
+        let scene = Scene {
+            checker: self,
+            runs,
+            before: &self.view,
+            after: &after,
+            changes: &changes,
+            verdicts: &verdicts,
+            has_faults,
+        };
         scene.check_secrets(account)?;
         scene.check_held(account)?;
         scene.check_changes()?;
+        scene.check_reads()?;
+        scene.check_leaving()?;
+        scene.check_plans()?;
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
+        self.releases = scene.releases_after();
         self.known = known.into();
         self.view = after;
         self.narrow_owners();
@@ -288,7 +330,12 @@ impl Checker {
                 let is_retained = runs.len() > 1
                     && (intent.input.get("retain").is_some() || intent.input.get("retainAll").is_some())
                     && owners.iter().any(|it| intent.stacks.contains(it) && !after.stack(*it).lists(id));
-                if intent.kept.contains(id) || is_named || is_retained || is_retained_now && is_replaced {
+                if intent.kept.contains(id)
+                    || is_named
+                    || run.has_left_remnant(id)
+                    || is_retained
+                    || is_retained_now && is_replaced
+                {
                     self.may_stay.insert(resource.serial);
                 }
             }
@@ -515,6 +562,15 @@ impl<'a> Scene<'a> {
         known.proxy_exports = self.proxy_exports(name);
         for run in &runs {
             let is_published = run.intent.versions.get(&name).is_some_and(|it| seen.version == Some(*it));
+            if !run.intent.changes_resources() || seen.version != self.before.stack(name).version {
+                known.has_dependencies_on_record = false;
+            }
+            if is_published && run.intent.settings.is_some() && self.is_complete(name) {
+                known.has_dependencies_on_record = true;
+            }
+            if run.intent.versions.contains_key(&name) && run.intent.settings != known.settings {
+                known.settings = run.intent.settings.clone().filter(|_| self.is_complete(name));
+            }
             match run.intent.command {
                 Command::Other => known.is_of_tool = seen.has_record,
                 Command::Deploy if is_published && self.is_complete(name) => {

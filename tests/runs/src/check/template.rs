@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::view::View;
 use super::{COMPLETE, Checked, Invariant, Scene, ensure};
-use crate::app::{Kind, Resource, STACKS, Slot, Source, Stack, StackName};
+use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::{Operation, text};
 use crate::aws::{LEAKED, SECRET, revealed};
 use crate::run::{Command, Run};
@@ -28,6 +28,8 @@ impl Scene<'_> {
             if self.is_complete(name) || run.outcome(name) == "deletesPending" {
                 self.check_resources(run, (name, stack))?;
                 self.check_exports(run, (name, stack))?;
+                self.check_outputs(run, name, stack)?;
+                self.check_optional(run, name, stack)?;
             } else if is_released {
                 let (before, after) = (&self.before.stack(name).ids, &self.after.stack(name).ids);
                 let is_whole = before.iter().all(|(path, id)| after.get(path) == Some(id));
@@ -103,6 +105,12 @@ impl Scene<'_> {
             Source::ValueOf(_) => attribute("Value"),
             Source::Secret => SECRET.1.to_owned(),
             Source::Leaked => LEAKED.1.to_owned(),
+            Source::Read(producer, number) => {
+                // Another run may have changed the output since.
+                let views =
+                    [Some(self.after), (self.runs.len() > 1).then_some(self.before)].into_iter().flatten();
+                return views.filter_map(|view| view.output(*producer, *number)).map(str::to_owned).collect();
+            }
             Source::Import(export) => {
                 // Another run may have changed the export since.
                 let views =
@@ -112,10 +120,34 @@ impl Scene<'_> {
         }]
     }
 
-    /// Whether an import may have had a value between two runs that have both changed its stack.
+    /// Whether an import or a read may have had a value between two runs that have both changed its stack.
     fn is_fleeting(&self, source: &Source) -> bool {
-        let Source::Import(export) = source else { return false };
-        self.after.export(export).is_some_and(|(exporter, _)| self.runs_of(exporter).len() > 1)
+        let producer = match source {
+            Source::Import(export) => self.after.export(export).map(|(exporter, _)| exporter),
+            Source::Read(producer, _) => Some(*producer),
+            _ => None,
+        };
+        producer.is_some_and(|it| self.runs_of(it).len() > 1)
+    }
+
+    fn check_outputs(&self, run: &Run, name: StackName, stack: &Stack) -> Checked {
+        for (number, source) in stack.outputs.iter().filter(|_| run.intent.changes_resources()) {
+            let (found, values) = (self.after.output(name, *number), self.values((name, stack), source));
+            let fits = found.is_some_and(|found| values.iter().any(|it| it == found));
+            ensure(
+                fits || self.is_untouched(run, (name, stack), source) || self.is_fleeting(source),
+                success("an output has another value than its template"),
+                || format!("{number} of {name} is {found:?}, and should be {values:?}"),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// An adopted resource stays as it was, and a forgotten one takes its outputs along.
+    fn is_untouched(&self, run: &Run, (name, stack): (StackName, &Stack), source: &Source) -> bool {
+        let is_forgotten =
+            |slot: Slot| !self.after.stack(name).ids.contains_key(&stack.resources[&slot].path(slot));
+        source.slot().is_some_and(|slot| !run.intent.adopted.is_empty() || is_forgotten(slot))
     }
 
     fn check_resources(&self, run: &Run, (name, stack): (StackName, &Stack)) -> Checked {
@@ -136,7 +168,13 @@ impl Scene<'_> {
             if !is_untouched && found.is_none_or(|(_, it)| !self.checker.adopted.contains(&it.serial)) {
                 self.check_properties((name, stack), (*slot, resource))?;
             }
+            if resource.kind == Kind::Function {
+                self.check_alias(name, *slot, resource)?;
+                bound.extend(seen.ids.get(&resource.version_path(*slot)));
+                bound.extend(seen.ids.get(&resource.alias_path(*slot)));
+            }
         }
+        bound.extend(seen.ids.get(OPTIONAL));
         if run.outcome(name) == "deletesPending" || !seen.retired.is_empty() {
             return Ok(());
         }
@@ -175,9 +213,10 @@ impl Scene<'_> {
         let has_tag = live.tags().get(TAG).cloned() == stack.tag.map(|tag| json!(format!("t{tag}")));
         let fits = match resource.kind {
             Kind::Layer => text(&properties["Content"], "S3Key") == asset_of(resource),
-            Kind::Param => {
-                has_value && has_tag && properties["Description"] == format!("mark {}", resource.mark)
+            Kind::Param | Kind::Switch | Kind::Function | Kind::Handler => {
+                has_value && has_tag && live.mark() == Some(resource.mark)
             }
+            Kind::Custom => has_value && live.mark() == Some(resource.mark),
             Kind::Queue => {
                 let has_name = resource.name == Source::Nothing
                     || self.is_fleeting(&resource.name)
@@ -201,12 +240,7 @@ impl Scene<'_> {
             let (found, values) = (seen.exports.get(export), self.values((name, stack), &definition.value));
             let fits =
                 found.is_some_and(|it| values.contains(&revealed(it))) && !seen.withdrawn.contains(export);
-            // An adopted resource stays as it was, and a forgotten one takes its exports along.
-            let is_forgotten = |slot: Slot| !seen.ids.contains_key(&stack.resources[&slot].path(slot));
-            let is_untouched = definition
-                .value
-                .slot()
-                .is_some_and(|slot| !run.intent.adopted.is_empty() || is_forgotten(slot));
+            let is_untouched = self.is_untouched(run, (name, stack), &definition.value);
             ensure(
                 fits || is_untouched || self.is_fleeting(&definition.value),
                 success("an export has another value than its template"),
@@ -288,7 +322,7 @@ impl Scene<'_> {
     }
 
     /// Whether a consumer has to note that an export comes from another stack or from other resources now, or does not know that.
-    fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
+    pub(super) fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
         let place = |view: &View| self.exporter(view, export);
         let holds = &self.checker.known(consumer).holds;
         let is_other = |id: &String| !holds.contains(id);
@@ -315,6 +349,7 @@ impl Scene<'_> {
             && !self.checker.has_earlier_records
             && STACKS.iter().all(|it| *it == name || self.checker.is_settled(*it))
             && !self.before.stack(name).has_journal
+            && self.checker.producers(name).is_empty()
             && others.iter().all(|it| it.operation == Operation::Create)
             && self.checker.known(name).imports.iter().all(is_current);
         ensure(!is_spared || own.is_empty(), success("a consumer without an old value is deployed"), || {
@@ -358,10 +393,18 @@ impl Scene<'_> {
             }
             if run.intent.follows() && run.has_succeeded() && self.checker.can_follow(name) {
                 let has_followed = run.outcome(name) == "deployed";
-                ensure(has_followed || stale.is_none(), success("a consumer does not follow"), detail)?;
+                // A stack that reads an output which is gone cannot be deployed.
+                let lacks_output =
+                    stack.reads().iter().any(|(stack, number)| self.after.output(*stack, *number).is_none());
+                ensure(
+                    has_followed || stale.is_none() || lacks_output,
+                    success("a consumer does not follow"),
+                    detail,
+                )?;
                 let may_be_stale =
                     stack.imports().iter().any(|it| is_new(it) || self.has_other_origin(name, it))
-                        || imports.values().any(|values| values.len() != 1);
+                        || imports.values().any(|values| values.len() != 1)
+                        || !self.outdated_reads(self.before, name).is_empty();
                 ensure(
                     !has_followed || may_be_stale || self.has_faults,
                     success("a consumer without an old value is deployed"),

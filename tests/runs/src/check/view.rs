@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::app::{INNER, STACKS, StackName};
-use crate::aws::cloud::{Resource, text};
+use crate::app::{INNER, Kind, STACKS, StackName};
+use crate::aws::cloud::{Resource, named_by, text};
 use crate::aws::cloudformation::{NESTED, Stacks, name_of};
-use crate::aws::{Account, REGION, STATE_BUCKET};
-use crate::synthesis::{DEFAULT_WORD, VERSION};
+use crate::aws::{Account, REGION, STATE_BUCKET, region_of};
+use crate::synthesis::{DEFAULT_WORD, VERSION, output_name};
 
 pub fn record_key(stack: &str) -> String {
-    format!("cdkd/{stack}/{REGION}/state.json")
+    let region = stack.chars().next().map_or(REGION, region_of);
+    format!("cdkd/{stack}/{region}/state.json")
 }
 
 /// A stack with its nested stack, as cdkd or else CloudFormation shows it.
@@ -45,6 +46,8 @@ pub struct Seen {
     pub ids: BTreeMap<String, String>,
     /// The values of its exports, also of those that are being withdrawn.
     pub exports: BTreeMap<String, String>,
+    /// The values of its outputs, by their names.
+    outputs: BTreeMap<String, String>,
     pub withdrawn: BTreeSet<String>,
     pub retired: BTreeSet<String>,
     /// The rows of its records, as a text.
@@ -66,6 +69,10 @@ impl Seen {
     /// Whether a record has a row for this resource, if only to delete it.
     pub fn lists(&self, id: &str) -> bool {
         self.rows.contains(&format!("\"physicalId\":\"{id}\""))
+    }
+
+    pub fn has_output_naming(&self, id: &str) -> bool {
+        self.outputs.values().any(|value| named_by(value).is_some_and(|it| it == id))
     }
 
     fn set_version(&mut self, output: &str) {
@@ -151,6 +158,15 @@ impl View {
             .map(|(stack, _, value)| (stack, value))
     }
 
+    pub fn output(&self, stack: StackName, number: u8) -> Option<&str> {
+        self.stack(stack).outputs.get(&output_name(number)).map(String::as_str)
+    }
+
+    /// Returns the value of the switch with this mark.
+    pub fn switch(&self, mark: u8) -> Option<&str> {
+        self.resources.get(&Kind::Switch.fixed_name(mark)).map(Resource::value)
+    }
+
     /// Returns the exports that CloudFormation has in the stack of this name.
     pub fn proxied(&self, stack: StackName) -> BTreeMap<&str, &str> {
         let own = self.cloudformation.exports().filter(|(_, exporter, _)| exporter.parse() == Ok(stack));
@@ -178,12 +194,16 @@ fn see(account: &Account, name: &str) -> Seen {
         seen.was_deployed = record["deploy"]["deployed"] != false;
         seen.is_of_newer_tool = record["version"].as_u64() > Some(9);
         seen.set_version(text(&record["outputs"], VERSION));
+        let outputs = record["outputs"].as_object().into_iter().flatten();
+        seen.outputs =
+            outputs.filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned()))).collect();
         seen.add_record("", &record);
         seen.add_record(&format!("{INNER}~"), &read(&format!("{name}~{INNER}")).unwrap_or_default());
     }
     if let Some(stack) = found.filter(|_| !has_proxy && seen.version.is_none()) {
         seen.set_version(stack.outputs.get(VERSION).map_or("", |output| &output.value));
         seen.ids = stacks.resources(name);
+        seen.outputs = stack.outputs.iter().map(|(name, it)| (name.clone(), it.value.clone())).collect();
         let nested = stack.members.get(INNER).map(|member| name_of(&member.id));
         let own = stacks.exports().filter(|(_, exporter, _)| *exporter == name || Some(*exporter) == nested);
         seen.exports = own.map(|(export, _, value)| (export.to_owned(), value.to_owned())).collect();

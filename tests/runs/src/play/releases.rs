@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{Player, tidied};
 use crate::app::StackName;
-use crate::aws::REVIEWER;
+use crate::aws::reviewer;
 use crate::check::{Invariant, Violation};
 use crate::history::{Destroy, Rollback, Rule};
 use crate::run::{Command, Intent, Run};
@@ -37,9 +37,11 @@ impl Player<'_> {
             if intent.is_rollback() {
                 (intent.command, intent.machine) = (Command::Deploy, "deploy");
                 intent.options = serde_json::from_value(intent.input["options"].clone()).unwrap_or_default();
+                intent.undoes_approved_deploy =
+                    self.approved_runs.iter().any(|run| intent.input["rollbackTo"] == format!("{run}~1"));
             } else {
                 (intent.command, intent.machine) = (Command::Destroy, "destroy");
-                intent.stacks = serde_json::from_value(intent.input["stacks"].clone()).unwrap_or_default();
+                intent.stacks = intent.named_stacks();
                 if !intent.stacks.is_subset(&self.may_expire) {
                     return Err(Violation::new(
                         Invariant::GuardsHold,
@@ -59,6 +61,9 @@ impl Player<'_> {
             let intent = &run.intent;
             self.has_odd_revisions |=
                 intent.input.get("forget").is_some() || intent.command == Command::Adopt;
+            if intent.approved.is_some() {
+                self.approved_runs.insert(run.name().to_owned());
+            }
             // A saved plan keeps its expiry.
             if intent.input.get("expireIn").is_some() {
                 let is_new = |it: &&StackName| {
@@ -77,26 +82,40 @@ impl Player<'_> {
     }
 
     pub(super) fn set_rule(&mut self, rule: Option<(Rule, StackName)>) {
-        let of = |wanted| {
-            rule.iter().filter(|(rule, _)| *rule == wanted).map(|(_, stack)| stack.to_string()).collect()
+        let of = |wanted: &[Rule]| {
+            rule.iter()
+                .filter(|(rule, _)| wanted.contains(rule))
+                .map(|(_, stack)| stack.to_string())
+                .collect()
         };
         self.account.lambda.set_rules(Rules {
-            saved_plans: of(Rule::SavedPlan),
-            named_losses: of(Rule::NamedDataLoss),
-            reviewed: of(Rule::Review),
-            function: Some(REVIEWER.to_owned()),
+            saved_plans: of(&[Rule::SavedPlan]),
+            named_losses: of(&[Rule::NamedDataLoss]),
+            reviewed: of(&[Rule::Review, Rule::NoNewQueue]),
+            function: Some(reviewer::NAME.to_owned()),
         });
+        self.account.reviewer.borrow_mut().rule = rule;
         self.checker.rule = rule;
     }
 
     pub(super) async fn planned_destroy(&mut self, destroy: &Destroy) -> Result<Option<Intent>, Violation> {
         let Some(mut intent) = self.destroy(destroy) else { return Ok(None) };
-        if destroy.is_planned {
-            let mut dry_run = Intent { command: Command::Plan, ..intent.clone() };
+        let mut plan = self.destroy_plan.clone().filter(|_| destroy.names_earlier_plan);
+        if plan.is_some() {
+            intent.is_outdated = Some(true);
+        } else if destroy.is_planned {
+            let mut dry_run =
+                Intent { command: Command::Plan, previews: Some(Command::Destroy), ..intent.clone() };
             dry_run.input["dryRun"] = json!(true);
-            if let Some(id) = self.run(dry_run, None, &[]).await?.0.output.get("planId") {
-                (intent.input["planId"], intent.is_outdated) = (id.clone(), Some(false));
-            }
+            let (dry_run, _) = self.run(dry_run, None, &[]).await?;
+            intent.preview = Some(dry_run.preview());
+            plan = dry_run.output.get("planId").map(|id| (id.clone(), dry_run.preview().plans));
+            intent.is_outdated = plan.as_ref().map(|_| false);
+        }
+        if let Some((id, shown)) = plan {
+            intent.input["planId"] = id.clone();
+            intent.approved = Some(shown.clone());
+            self.destroy_plan = Some((id, shown));
         }
         Ok(Some(intent))
     }

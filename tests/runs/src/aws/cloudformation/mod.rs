@@ -14,7 +14,7 @@ use crate::runtime;
 pub const NESTED: &str = "AWS::CloudFormation::Stack";
 
 /// A resource of a stack.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     pub type_name: String,
     pub id: String,
@@ -23,13 +23,13 @@ pub struct Member {
     is_retained: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Output {
     pub value: String,
     pub export: Option<String>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stack {
     pub id: String,
     pub template: Value,

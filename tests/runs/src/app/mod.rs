@@ -1,7 +1,9 @@
 //! The two apps of a history, and the edits that people make to them.
 //!
-//! The stacks `A`, `B` and `C` belong to the first app, `D` and `E` to the second. A stack imports only from stacks before it, and
+//! The stacks `A`, `B` and `C` belong to the first app, `D` and `E` to the second. A stack needs only stacks before it, and
 //! a resource refers only to those in lower slots, so there are no cycles.
+
+mod valid;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +17,10 @@ pub const STACKS: [StackName; 5] = ['A', 'B', 'C', 'D', 'E'];
 pub const SLOTS: Slot = 6;
 /// The logical id of the nested stack.
 pub const INNER: &str = "Inner";
+/// The logical id of the queue that has a condition.
+pub const OPTIONAL: &str = "Optional";
+/// What follows the logical id of a function in that of its alias.
+pub const ALIAS_SUFFIX: &str = "Aliaslive";
 
 pub fn app_of(stack: StackName) -> usize {
     usize::from(stack >= 'D')
@@ -44,6 +50,8 @@ pub enum Source {
     /// The attribute `Value` of a parameter.
     ValueOf(Slot),
     Import(String),
+    /// The output of another stack that has this number.
+    Read(StackName, u8),
     Secret,
     /// The secret that the cdkd command line tool writes down.
     Leaked,
@@ -72,6 +80,8 @@ enum Class {
     Word,
     Plain,
     Secret,
+    /// It comes from a read of an output, which holds nothing. So no export passes it on.
+    Read,
 }
 
 /// The first letter of an export's name says its class.
@@ -90,6 +100,24 @@ pub enum Kind {
     Param,
     /// Its content is an asset.
     Layer,
+    /// It has a version and an alias, as SAM makes them for `AutoPublishAlias`.
+    Function,
+    /// A function with a fixed name that handles custom resources.
+    Handler,
+    Custom,
+    /// A parameter with a fixed name, on which the conditions of later stacks depend.
+    Switch,
+}
+
+impl Kind {
+    /// Returns the name of a handler or a switch.
+    pub fn fixed_name(self, mark: u8) -> String {
+        format!("{self:?}-{mark}").to_lowercase()
+    }
+
+    pub const fn has_fixed_name(self) -> bool {
+        matches!(self, Self::Handler | Self::Switch)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +127,7 @@ pub struct Resource {
     pub kind: Kind,
     /// A property that tells resources apart. Those with the same mark may be equal.
     pub mark: u8,
-    /// What a queue or a parameter is given, or the word that is the content of a layer.
+    /// What the resource is given, or the word that is the content of a layer.
     #[serde(skip_serializing_if = "is_default")]
     pub value: Source,
     /// The end of the fixed name of a queue.
@@ -107,16 +135,41 @@ pub struct Resource {
     pub name: Source,
     #[serde(skip_serializing_if = "is_default")]
     pub is_retained: bool,
+    /// The mark of the handler of a custom resource.
+    #[serde(skip_serializing_if = "is_default")]
+    pub handler: u8,
 }
 
 impl Resource {
     pub fn logical_id(&self, slot: Slot) -> String {
-        format!("{:?}{slot}", self.kind)
+        match self.kind {
+            // A custom resource cannot change its handler.
+            Kind::Custom => format!("Custom{slot}Of{}", self.handler),
+            kind => format!("{kind:?}{slot}"),
+        }
     }
 
     /// Returns the logical id, after that of the nested stack.
     pub fn path(&self, slot: Slot) -> String {
         if is_nested(slot) { format!("{INNER}~{}", self.logical_id(slot)) } else { self.logical_id(slot) }
+    }
+
+    /// Returns what follows the logical id of a function in that of its version. SAM takes a short hash, which covers no references.
+    pub fn version_suffix(&self) -> String {
+        format!("Version{:010x}", self.mark)
+    }
+
+    pub fn version_path(&self, slot: Slot) -> String {
+        self.path(slot) + &self.version_suffix()
+    }
+
+    pub fn alias_path(&self, slot: Slot) -> String {
+        self.path(slot) + ALIAS_SUFFIX
+    }
+
+    /// Whether two resources may be the same one at two places.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.mark == other.mark
     }
 
     /// Returns the fixed name of a queue from the value of its `name`.
@@ -141,6 +194,26 @@ pub enum Role {
     Powerless,
 }
 
+/// A queue that exists only while a condition is true.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Optional {
+    pub mark: u8,
+    /// The mark of the switch that decides. Without one, the parameter of the stack does.
+    #[serde(skip_serializing_if = "is_default")]
+    pub switch: Option<u8>,
+}
+
+impl Optional {
+    /// The values of a switch and of the parameter that make the condition true.
+    pub const SWITCH_ON: &str = "w1";
+    pub const PARAMETER_ON: &str = "p1";
+
+    pub fn is_turned_on_by(value: &str) -> bool {
+        [Self::SWITCH_ON, Self::PARAMETER_ON].contains(&value)
+    }
+}
+
 /// A change of what a stack has besides resources and exports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -152,12 +225,20 @@ pub enum Setting {
     Protected(bool),
     Broken(bool),
     Macro(bool),
+    /// Whether `addDependency` puts the stack after this one.
+    DependsOn(StackName, bool),
+    Optional(Option<Optional>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stack {
     pub resources: BTreeMap<Slot, Resource>,
     pub exports: BTreeMap<String, Export>,
+    /// The outputs that other stacks may read, by their numbers.
+    pub outputs: BTreeMap<u8, Source>,
+    /// The stacks that come before it although it has no value of them.
+    pub depends_on: BTreeSet<StackName>,
+    pub optional: Option<Optional>,
     pub proxy_exports: Option<bool>,
     pub proxy_imports: Option<bool>,
     pub role: Option<Role>,
@@ -174,20 +255,45 @@ impl Stack {
         self.resources.keys().copied().any(is_nested)
     }
 
+    pub fn shares_resource_with(&self, other: &Self) -> bool {
+        self.resources.values().any(|own| other.resources.values().any(|it| it.is_like(own)))
+    }
+
     pub fn sources(&self) -> impl Iterator<Item = &Source> {
         let of_resources = self.resources.values().flat_map(|resource| [&resource.value, &resource.name]);
-        of_resources.chain(self.exports.values().map(|export| &export.value))
+        of_resources.chain(self.exports.values().map(|export| &export.value)).chain(self.outputs.values())
     }
 
     fn sources_mut(&mut self) -> impl Iterator<Item = &mut Source> {
         let of_resources = self.resources.values_mut().flat_map(|it| [&mut it.value, &mut it.name]);
-        of_resources.chain(self.exports.values_mut().map(|export| &mut export.value))
+        of_resources
+            .chain(self.exports.values_mut().map(|export| &mut export.value))
+            .chain(self.outputs.values_mut())
     }
 
     pub fn imports(&self) -> BTreeSet<&str> {
         self.sources()
             .filter_map(|it| if let Source::Import(name) = it { Some(name.as_str()) } else { None })
             .collect()
+    }
+
+    /// Returns the outputs that it reads, each with its stack.
+    pub fn reads(&self) -> BTreeSet<(StackName, u8)> {
+        self.sources()
+            .filter_map(
+                |it| if let Source::Read(stack, number) = it { Some((*stack, *number)) } else { None },
+            )
+            .collect()
+    }
+
+    pub fn is_read(&self, source: &Source) -> bool {
+        self.class(source) == Some(Class::Read)
+    }
+
+    /// Whether the imitations of CloudFormation and of the cdkd command line tool know all that it has.
+    pub fn is_basic(&self) -> bool {
+        let is_known = |it: &Resource| matches!(it.kind, Kind::Queue | Kind::Param | Kind::Layer);
+        self.resources.values().all(is_known) && self.reads().is_empty() && self.optional.is_none()
     }
 
     /// Returns the class of a value, or `None` if it refers to nothing.
@@ -199,9 +305,10 @@ impl Stack {
                 Some(Class::Plain)
             }
             (Source::ValueOf(_), Some(Kind::Param)) => {
-                self.class(&resource?.value).filter(|it| *it < Class::Secret)
+                self.class(&resource?.value).filter(|it| *it != Class::Secret)
             }
             (Source::Import(name), _) => Some(class_of(name)),
+            (Source::Read(..), _) => Some(Class::Read),
             (Source::Secret | Source::Leaked, _) => Some(Class::Secret),
             _ => None,
         }
@@ -213,13 +320,15 @@ impl Stack {
 pub enum Edit {
     Put(StackName, Slot, Resource),
     Remove(StackName, Slot),
-    /// Moves a resource to a free slot. What refers to it in its stack, and the exports that name it, go along.
+    /// Moves a resource to a free slot. What refers to it in its stack, and the exports and outputs that name it, go along.
     Move((StackName, Slot), (StackName, Slot)),
     /// Gives a stack the name of one that the app does not have.
     Rename(StackName, StackName),
     /// Lets this stack have an export, and no other.
     Export(StackName, String, Export),
     Unexport(String),
+    /// Sets or removes the output with this number.
+    Output(StackName, u8, Option<Source>),
     /// Removes all imports of a name from a stack.
     Unimport(StackName, String),
     Set(StackName, Setting),
@@ -233,16 +342,22 @@ pub struct Apps {
     earlier: [BTreeMap<StackName, Stack>; 2],
     /// The last stack in the order that has ever had each export.
     pub exporters: BTreeMap<String, StackName>,
+    /// The stack that is in the second region.
+    abroad: Option<StackName>,
 }
 
 impl Apps {
+    pub fn new(abroad: Option<StackName>) -> Self {
+        Self { abroad, ..Self::default() }
+    }
+
     /// Makes the edits of one step. Those that do not fit change nothing, so a history stays valid when it is shrunk.
     pub fn edit(&mut self, edits: &[Edit]) {
         let before = self.stacks.clone();
         for edit in edits {
             self.edit_once(edit);
         }
-        for (name, stack) in &self.stacks {
+        for (name, stack) in self.stacks.iter().filter(|(name, _)| self.abroad != Some(**name)) {
             for export in stack.exports.keys() {
                 let last = self.exporters.entry(export.clone()).or_insert(*name);
                 *last = (*last).max(*name);
@@ -258,6 +373,11 @@ impl Apps {
         }
     }
 
+    /// Whether an app had stacks before the last step that has changed it.
+    pub fn can_revert(&self, app: usize) -> bool {
+        !self.earlier[app].is_empty()
+    }
+
     fn stack(&mut self, name: StackName) -> &mut Stack {
         self.stacks.entry(name).or_default()
     }
@@ -270,6 +390,7 @@ impl Apps {
             Edit::Rename(from, to) => {
                 if self.stack(to).resources.is_empty() {
                     *self.stack(to) = std::mem::take(self.stack(from));
+                    self.redirect_reads(from, to, |_| true);
                 }
             }
             Edit::Export(stack, name, export) => {
@@ -279,6 +400,8 @@ impl Apps {
             Edit::Unexport(name) => {
                 self.stacks.values_mut().for_each(|stack| drop(stack.exports.remove(&name)));
             }
+            Edit::Output(stack, number, Some(value)) => drop(self.stack(stack).outputs.insert(number, value)),
+            Edit::Output(stack, number, None) => drop(self.stack(stack).outputs.remove(&number)),
             Edit::Unimport(stack, name) => {
                 let import = Source::Import(name);
                 self.stack(stack)
@@ -296,6 +419,9 @@ impl Apps {
                     Setting::Protected(is_on) => stack.is_protected = is_on,
                     Setting::Broken(is_on) => stack.is_broken = is_on,
                     Setting::Macro(is_on) => stack.has_macro = is_on,
+                    Setting::DependsOn(other, true) => drop(stack.depends_on.insert(other)),
+                    Setting::DependsOn(other, false) => drop(stack.depends_on.remove(&other)),
+                    Setting::Optional(optional) => stack.optional = optional,
                 }
             }
             Edit::Revert(app) => {
@@ -322,45 +448,25 @@ impl Apps {
             export.value.slot_mut().into_iter().for_each(|slot| *slot = new);
             self.stack(to).exports.insert(name, export);
         }
+        let leaving: BTreeMap<_, _> =
+            self.stack(from).outputs.extract_if(.., |_, it| it.slot() == Some(old)).collect();
+        self.redirect_reads(from, to, |number| leaving.contains_key(&number));
+        for (number, mut value) in leaving {
+            value.slot_mut().into_iter().for_each(|slot| *slot = new);
+            self.stack(to).outputs.insert(number, value);
+        }
     }
 
-    /// Returns the stacks of an app as they are synthesized, without the references that would make them invalid.
-    pub fn valid(&self, app: usize) -> BTreeMap<StackName, Stack> {
-        let stacks =
-            self.stacks.iter().filter(|(name, it)| app_of(**name) == app && !it.resources.is_empty());
-        stacks.map(|(name, stack)| (*name, self.valid_stack(*name, stack))).collect()
-    }
-
-    fn valid_stack(&self, name: StackName, stack: &Stack) -> Stack {
-        let mut valid = Stack { resources: BTreeMap::new(), exports: BTreeMap::new(), ..stack.clone() };
-        let checked = |valid: &Stack, source: &Source, most: Class| {
-            let is_in_order = match source {
-                Source::Import(export) => self.exporters.get(export).is_some_and(|last| *last < name),
-                _ => true,
-            };
-            let fits = is_in_order && valid.class(source).is_some_and(|class| class <= most);
-            if fits { source.clone() } else { Source::Nothing }
-        };
-        for (slot, resource) in &stack.resources {
-            let is_queue = resource.kind == Kind::Queue;
-            let is_content = resource.kind != Kind::Layer || matches!(resource.value, Source::Word(_));
-            let resource = Resource {
-                value: if is_content {
-                    checked(&valid, &resource.value, Class::Secret)
-                } else {
-                    Source::Nothing
-                },
-                name: if is_queue { checked(&valid, &resource.name, Class::Word) } else { Source::Nothing },
-                is_retained: is_queue && resource.is_retained,
-                ..resource.clone()
-            };
-            valid.resources.insert(*slot, resource);
+    /// Lets the readers in the same app take some outputs from another stack, as the CDK does when a construct moves.
+    fn redirect_reads(&mut self, from: StackName, to: StackName, has_moved: impl Fn(u8) -> bool) {
+        let stacks = self.stacks.iter_mut().filter(|(name, _)| app_of(**name) == app_of(from));
+        for source in stacks.flat_map(|(_, stack)| stack.sources_mut()) {
+            if let Source::Read(producer, number) = source
+                && *producer == from
+                && has_moved(*number)
+            {
+                *producer = to;
+            }
         }
-        for (export, Export { value, is_nested }) in &stack.exports {
-            let value = checked(&valid, value, class_of(export));
-            let is_nested = *is_nested && valid.has_nested() && value.slot().is_none_or(|slot| slot < 4);
-            valid.exports.insert(export.clone(), Export { value, is_nested });
-        }
-        valid
     }
 }

@@ -1,5 +1,8 @@
 //! Generates the history of a seed.
 
+mod links;
+pub mod moves;
+
 use std::collections::BTreeSet;
 use std::num::NonZero;
 
@@ -13,7 +16,7 @@ use crate::app::{
 };
 use crate::aws::faults::{Fault, Mishap, Target};
 use crate::history::{
-    Action, Deploy, Destroy, History, Overlap, Redeploy, Release, Rollback, Rule, Step, ToolRecord,
+    Action, Adopt, Deploy, Destroy, History, Overlap, Redeploy, Release, Rollback, Rule, Step, ToolRecord,
 };
 
 /// What histories have besides plain deploys and destroys. Each has only some of these, so that those meet often.
@@ -54,6 +57,18 @@ pub enum Feature {
     Rules,
     /// Templates that CloudFormation has to expand.
     Macros,
+    /// Reads of outputs with `Fn::GetStackOutput`.
+    Reads,
+    /// A stack in a second region.
+    Regions,
+    /// Stacks that only `addDependency` links.
+    Dependencies,
+    /// Functions with a version behind an alias.
+    Versions,
+    /// Conditions, also on a parameter that an earlier stack writes.
+    Conditions,
+    /// Custom resources whose handlers are in other stacks.
+    CustomResources,
 }
 
 struct Generator {
@@ -67,11 +82,14 @@ struct Generator {
 }
 
 pub fn history(seed: u64, without: &[Feature]) -> History {
-    let mut random = Rng::with_seed(seed);
-    let features = Feature::value_variants().iter().filter(|it| random.u8(..10) < 6 && !without.contains(it));
-    let features = features.copied().collect();
-    let mut generator =
-        Generator { random, features, apps: Apps::default(), edits: Vec::new(), marks: 0, exports: 0 };
+    let mut generator = Generator::new(seed, BTreeSet::new());
+    for feature in Feature::value_variants() {
+        if generator.chance(60) && !without.contains(feature) {
+            generator.features.insert(*feature);
+        }
+    }
+    let abroad = if generator.has(Feature::Regions, 60) { generator.pick(STACKS) } else { None };
+    generator.apps = Apps::new(abroad);
     let mut steps = generator.beginning();
     for step in &mut steps {
         if let Action::Deploy(deploy) = &mut step.action {
@@ -87,10 +105,21 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
         7 => Some(2),
         _ => None,
     };
-    History { seed, switched_off: None, stacks_per_wave, steps }
+    History { seed, stacks_per_wave, abroad, steps, ..History::default() }
 }
 
 impl Generator {
+    fn new(seed: u64, features: BTreeSet<Feature>) -> Self {
+        Self {
+            random: Rng::with_seed(seed),
+            features,
+            apps: Apps::default(),
+            edits: Vec::new(),
+            marks: 0,
+            exports: 0,
+        }
+    }
+
     fn chance(&mut self, percent: u8) -> bool {
         self.random.u8(..100) < percent
     }
@@ -151,11 +180,12 @@ impl Generator {
     fn reference(&mut self, stack: StackName, below: Slot) -> Option<Source> {
         let (slot, resource) =
             self.pick(self.now().stacks.remove(&stack)?.resources.into_iter().filter(|it| it.0 < below))?;
-        Some(match resource.kind {
-            Kind::Param => Source::ValueOf(slot),
-            Kind::Queue if self.chance(40) => Source::Arn(slot),
-            Kind::Queue | Kind::Layer => Source::Ref(slot),
-        })
+        match resource.kind {
+            Kind::Param => Some(Source::ValueOf(slot)),
+            Kind::Queue if self.chance(40) => Some(Source::Arn(slot)),
+            Kind::Queue | Kind::Layer => Some(Source::Ref(slot)),
+            Kind::Function | Kind::Handler | Kind::Custom | Kind::Switch => None,
+        }
     }
 
     fn word(&mut self) -> Source {
@@ -164,6 +194,7 @@ impl Generator {
 
     fn value(&mut self, stack: StackName, slot: Slot) -> Source {
         let found = match self.random.u8(..10) {
+            _ if self.has(Feature::Reads, 33) => self.read(stack),
             0..5 => self.import(stack, "WXS"),
             5..7 => self.reference(stack, slot),
             7 => self.has(Feature::Secrets, 100).then_some(Source::Secret),
@@ -183,6 +214,7 @@ impl Generator {
         let kind = match self.chance(30) {
             true => Kind::Param,
             false if self.has(Feature::Assets, 15) => Kind::Layer,
+            false if self.has(Feature::Versions, 20) => Kind::Function,
             false => Kind::Queue,
         };
         let resource = Resource {
@@ -195,6 +227,7 @@ impl Generator {
                 Source::Nothing
             },
             is_retained: kind == Kind::Queue && self.has(Feature::Retain, 20),
+            handler: 0,
         };
         self.edits.push(Edit::Put(stack, slot, resource));
         Some(slot)
@@ -246,6 +279,7 @@ impl Generator {
             for _ in 0..self.random.u8(1..3) {
                 self.export(stack, None);
             }
+            self.link(stack);
             if let Some(setting) = self.setting() {
                 self.edits.push(Edit::Set(stack, setting));
             }
@@ -270,7 +304,12 @@ impl Generator {
                 steps.extend([0, 1].map(|app| self.step(Action::Deploy(deploy(app)))));
             }
             steps.push(self.step(Action::ImportInCloudFormation(usize::from(steps.len() % 2 == 0))));
-            steps.push(Step { faults: self.faults(), ..self.step(Action::Adopt(created)) });
+            if self.has(Feature::Guards, 40) {
+                let refused = Adopt { needs_approval: true, ..self.adopt(created.clone()) };
+                steps.push(self.step(Action::Adopt(refused)));
+            }
+            let adopt = Action::Adopt(self.adopt(created));
+            steps.push(Step { faults: self.faults(), ..self.step(adopt) });
         }
         for app in [0, 1] {
             let faults = if self.chance(30) { self.faults() } else { Vec::new() };
@@ -290,12 +329,15 @@ impl Generator {
     fn edit(&mut self, stack: StackName) -> Option<()> {
         let of_app = STACKS.into_iter().filter(|other| app_of(*other) == app_of(stack));
         let exports = self.now().stacks.remove(&stack)?.exports;
+        if self.chance(30) && self.relink(stack).is_some() {
+            return Some(());
+        }
         let edit = match self.random.u8(..100) {
             0..10 => return self.add(stack).map(drop),
             10..26 => {
                 let (slot, mut resource) = self.resource(stack)?;
                 match resource.kind {
-                    Kind::Layer => resource.value = Source::Word(self.random.u8(..4)),
+                    Kind::Layer | Kind::Switch => resource.value = Source::Word(self.random.u8(..4)),
                     Kind::Queue if self.has(Feature::Names, 40) => resource.name = self.name(stack, slot),
                     _ => resource.value = self.value(stack, slot),
                 }
@@ -322,6 +364,9 @@ impl Generator {
             65..68 => {
                 // An equal resource tempts `--moves auto`.
                 let (other, (_, resource)) = (self.pick(of_app)?, self.resource(stack)?);
+                if resource.kind.has_fixed_name() {
+                    return None;
+                }
                 Edit::Put(other, self.free_slot(other)?, Resource { name: Source::Nothing, ..resource })
             }
             68..82 => {
@@ -427,16 +472,21 @@ impl Generator {
             moves_listed: self.has(Feature::Moves, 30),
             recreate: resource.filter(|_| self.chance(12)),
             allow_data_loss: resource.filter(|_| self.has(Feature::Guards, 5)),
-            parameter: self.chance(15).then(|| self.random.u8(..3)),
+            parameter: (self.chance(15) || self.has(Feature::Conditions, 10)).then(|| self.random.u8(..3)),
             tag: self.chance(4).then(|| self.random.u8(..3)),
             notifies: self.chance(4),
             adopts_resources: self.has(Feature::Names, 60),
             is_planned: self.has(Feature::Plans, 60),
             is_named: self.has(Feature::Leaving, 95),
             prunes: self.has(Feature::Leaving, 50),
+            has_empty_stacks: self.has(Feature::Leaving, 25),
             expires: self.has(Feature::Leaving, 30),
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
         }
+    }
+
+    fn adopt(&mut self, stacks: Vec<StackName>) -> Adopt {
+        Adopt { stacks, needs_approval: false, is_planned: self.has(Feature::Plans, 60) }
     }
 
     fn destroy(&mut self, stack: StackName) -> Destroy {
@@ -447,6 +497,7 @@ impl Generator {
             waits: self.has(Feature::Overlap, 50),
             one_at_a_time: self.chance(10),
             is_planned: self.has(Feature::Rules, 60),
+            names_earlier_plan: self.has(Feature::Rules, 25),
             allow_data_loss: self
                 .resource(stack)
                 .map(|(slot, _)| slot)
@@ -457,7 +508,7 @@ impl Generator {
     fn redeploy(&mut self, stack: StackName) -> Redeploy {
         let forget = self.resource(stack).map(|(slot, _)| slot).filter(|_| self.chance(30));
         let stacks = if forget.is_some() { vec![stack] } else { self.some_stacks(stack) };
-        Redeploy { stacks, options: self.options(), forget }
+        Redeploy { stacks, options: self.options(), forget, is_planned: self.has(Feature::Plans, 40) }
     }
 
     fn upkeep(&mut self, stack: StackName) -> Action {
@@ -472,7 +523,7 @@ impl Generator {
     }
 
     fn faults(&mut self) -> Vec<Fault> {
-        use Mishap::{Dies, Killed, Refused, Stopped, Unanswered, Unavailable};
+        use Mishap::{Dies, FailsLate, Killed, Refused, Stopped, Throttled, Unanswered, Unavailable};
         let count = if self.has(Feature::Faults, 45) { self.random.u8(1..4) } else { 0 };
         let targets = [
             (Target::Resource, 4),
@@ -483,7 +534,10 @@ impl Generator {
         ];
         let fault = |_| {
             let (on, most) = self.pick(targets.into_iter().chain(targets.into_iter().take(2)))?;
-            let mishap = self.pick([Refused, Refused, Unavailable, Unanswered, Dies, Stopped, Killed])?;
+            let anywhere = [Refused, Refused, Unavailable, Unanswered, Dies, Stopped, Killed];
+            let of_resources =
+                [FailsLate, FailsLate, Throttled].into_iter().filter(|_| on == Target::Resource);
+            let mishap = self.pick(anywhere.into_iter().chain(of_resources))?;
             Some(Fault { on, at: self.random.u32(..most), mishap })
         };
         (0..count).filter_map(fault).collect()
@@ -515,19 +569,18 @@ impl Generator {
             18..26 if self.has(Feature::Plans, 100) => {
                 vec![Action::Plan(self.deploy(stack)), Action::DeployPlan]
             }
+            26 if self.has(Feature::Plans, 25) => vec![Action::DeployUnknownPlan],
             26 if self.has(Feature::Plans, 100) => vec![Action::DeployPlan],
             27..33 if self.has(Feature::Release, 100) => {
                 let stacks = self.stacks().into_iter().take(self.random.usize(1..6)).collect::<Vec<_>>();
                 let release = Action::Release(Release { stacks: stacks.clone(), alone: self.chance(70) });
-                [release]
-                    .into_iter()
-                    .chain(self.has(Feature::Adopt, 90).then_some(Action::Adopt(stacks)))
-                    .collect()
+                let adopt = Action::Adopt(self.adopt(stacks));
+                [release].into_iter().chain(self.has(Feature::Adopt, 90).then_some(adopt)).collect()
             }
             33..39 if self.has(Feature::Tool, 100) => {
                 let version = if self.chance(60) { 16 } else { 9 };
                 let format = ToolRecord { version, keeps_fields: self.chance(50) };
-                vec![Action::ToolDeploy(stack, format), Action::Adopt(vec![stack])]
+                vec![Action::ToolDeploy(stack, format), Action::Adopt(self.adopt(vec![stack]))]
             }
             39..47 if self.has(Feature::Upkeep, 100) => vec![self.upkeep(stack)],
             47..51 if self.has(Feature::Proxy, 100) => {
@@ -536,14 +589,16 @@ impl Generator {
             51..64 | 79..86 if self.has(Feature::Rollback, 100) => {
                 let before = self.chance(50).then(|| self.random.usize(..3));
                 let stacks = if self.chance(20) { self.some_stacks(stack) } else { Vec::new() };
-                let rollback = Rollback { app: app_of(stack), before, stacks, options: self.options() };
+                let is_planned = self.has(Feature::Plans, 40);
+                let rollback =
+                    Rollback { app: app_of(stack), before, stacks, options: self.options(), is_planned };
                 vec![Action::Deploy(self.deploy(stack)), Action::Rollback(rollback)]
             }
             64..69 if self.has(Feature::Leaving, 100) => vec![Action::Expire],
             69..74 if self.has(Feature::Rules, 100) => {
-                let rule = self
-                    .pick([Rule::SavedPlan, Rule::SavedPlan, Rule::NamedDataLoss, Rule::Review])
-                    .unwrap_or(Rule::Review);
+                let rules = [Rule::SavedPlan, Rule::NamedDataLoss, Rule::Review, Rule::NoNewQueue];
+                let often = [Rule::SavedPlan, Rule::NoNewQueue];
+                let rule = self.pick(rules.into_iter().chain(often)).unwrap_or(Rule::Review);
                 let then = self.chance(50).then(|| Action::Destroy(self.destroy(stack)));
                 [Action::SetRule(rule, stack)].into_iter().chain(then).collect()
             }

@@ -1,12 +1,17 @@
 //! Confirms the reason of each failure that no fault and no other run explains.
 
+mod lookups;
+mod moves;
+mod rollbacks;
+mod rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::protocol::journal::TOKEN_LIFE;
 
 use super::{COMPLETE, Invariant, Scene, Violation};
-use crate::app::{Kind, STACKS, Slot, Source, Stack, StackName};
+use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::{PARAMETER, QUEUE, Refusal, named_by, text};
 use crate::aws::{CDK_BUCKET, LEAKED, SECRET, reference_to};
 use crate::history::Rule;
@@ -45,7 +50,15 @@ impl Scene<'_> {
             return Ok(None);
         };
         let what = format!("{:?} fails with {}", run.intent.command, failure.code);
-        let reason = PlannedStacks::new(self, run).reason(&failure.code);
+        // A dry run has the reasons of the run that it stands for.
+        let mut run = run.clone();
+        run.intent.command = run.intent.previews.unwrap_or(run.intent.command);
+        let mut stacks = PlannedStacks::new(self, &run);
+        let mut reason = stacks.reason(&failure.code);
+        if reason.is_none() && failure.code == "StackHasActiveImportsError" {
+            stacks.leave_out_stranded_readers();
+            reason = stacks.reason(&failure.code);
+        }
         reason.map(Some).ok_or_else(|| Violation::new(Invariant::NoNeedlessRefusal, &what, &failure.message))
     }
 }
@@ -89,17 +102,21 @@ impl<'a> PlannedStacks<'a> {
         let refused = |why: Refusal| self.scene.changes.iter().any(|change| change.result == Err(why));
         let rule = checker.rule.filter(|(_, stack)| self.planned.contains_key(stack)).map(|(rule, _)| rule);
         let is_lasting = match code {
-            "RefusedByRule" => rule.is_some_and(|rule| rule != Rule::NamedDataLoss),
+            "RefusedByRule" => self.breaks_rule(),
+            "PlanNotFound" => intent.input.get("planId").is_some() && intent.approved.is_none(),
             "AlarmTriggered" => intent.has_alarm,
             "CannotAdopt" if intent.adopted.values().any(|it| seen(it).expires) => true,
-            "CannotMove" if intent.moves && any(&|it| seen(it).expires) => true,
-            // Why a history does not lead back is tested in the core. Such a run has no stacks.
             "CannotRollBack" | "StackNotFound" | "TerminationProtected" | "UnsupportedStateVersion"
                 if intent.is_rollback() =>
             {
-                self.planned.is_empty()
+                self.refuses_rollback(code)
             }
-            "StackHasActiveImportsError" => self.is_blocked(),
+            "StackHasActiveImportsError" => self.is_blocked() || self.is_needed_by_others(),
+            "OutputNotFound" => self.lacks_output(),
+            // A condition has to be known when the run is planned.
+            "UnresolvedReference" => self.creates_switch(),
+            "InvalidTemplate" => !intent.prunes && intent.empty.iter().any(|it| seen(it).exists()),
+            "ParameterNotFound" => self.lacks_switch(),
             "ExportNotFound" => {
                 // An earlier release has kept a template that does not show what the tool has deployed since.
                 let repeats_tool = intent.follows() && STACKS.iter().any(|it| checker.known(*it).is_of_tool);
@@ -109,24 +126,31 @@ impl<'a> PlannedStacks<'a> {
             }
             "ExportNameTakenError" => self.has_taken_name(),
             "ProvisioningFailed" | "AccessDenied" => {
-                [Refusal::AccessDenied, Refusal::InvalidRequest, Refusal::AlreadyExists]
+                [Refusal::AccessDenied, Refusal::InvalidRequest, Refusal::AlreadyExists, Refusal::NoHandler]
                     .into_iter()
                     .any(refused)
                     || self.wants_taken_queue()
+                    || self.wants_taken_fixed_name()
                     || self.wants_taken_proxy_export()
             }
-            "TerminationProtected" => any(&|it| {
-                // A stack that has left the app and stays for a retired export has no version, and the tool may keep the setting.
-                checker.traces(*it).any(|stack| stack.is_protected)
-                    || (seen(it).version.is_none() || checker.known(*it).is_of_tool) && seen(it).is_protected
-            }),
+            "TerminationProtected" => {
+                any(&|it| intent.removes(*it) && self.is_protected(*it))
+                    || intent.unfinished.iter().any(|it| self.is_protected(*it))
+            }
             "DeployedByCloudFormation" => any(&|it| seen(it).is_in_cloudformation),
             "UnsupportedStateVersion" => any(&|it| seen(it).is_of_newer_tool),
             "StackNotFound" | "RevisionMismatch" => {
                 intent.command == Command::Redeploy && any(&|it| !checker.can_follow(*it))
             }
             // Finishing the calls of a run that died changes the records from which the plan was made.
-            "PlanOutdated" => intent.is_outdated.is_some_and(|is| is || is_unsettled),
+            "PlanOutdated" => {
+                let is_bound = intent.approved.is_some()
+                    || self.scene.verdicts.iter().any(|it| it.is_allowed)
+                    || intent.options.require_approval != Approval::Never
+                    || Scene::refuses_loss(self.run)
+                    || rule == Some(Rule::NamedDataLoss);
+                intent.is_outdated.is_some_and(|is| is || is_unsettled) || is_bound && self.turns_switch()
+            }
             "DataLossRefused" => {
                 // A resource whose move is not finished is guarded without any option, unless it can go back.
                 let may_be_moving = any(&|it| seen(it).is_moving || seen(it).has_journal);
@@ -134,15 +158,16 @@ impl<'a> PlannedStacks<'a> {
                 let is_guarded = Scene::refuses_loss(self.run) || rule == Some(Rule::NamedDataLoss);
                 queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
             }
+            "ApprovalRequired" if intent.command == Command::Adopt => {
+                intent.options.require_approval == Approval::AnyChange
+            }
             "ApprovalRequired" => {
                 intent.options.require_approval != Approval::Never
-                    && (self.going().next().is_some() || self.drops_nested())
+                    && (self.going().next().is_some()
+                        || self.drops_nested()
+                        || self.updates_custom_resource())
             }
-            // Whether a listed or an equal resource can move is tested in the core. Here it only has to be one that would go.
-            "CannotMove" if self.is_kept_by_move() => true,
-            "CannotMove" => {
-                intent.moves && self.going().next().is_some() && (!is_moving || !intent.former.is_empty())
-            }
+            "CannotMove" => self.is_kept_by_move() || self.has_impossible_move(),
             "UnknownOutcome" => {
                 any(&|it| seen(it).has_journal) && runtime::now() - runtime::BEGINNING > TOKEN_LIFE
             }
@@ -152,11 +177,18 @@ impl<'a> PlannedStacks<'a> {
             "InvalidInput" => intent
                 .recreate
                 .is_some_and(|(it, _)| seen(&it).has_journal || intent.is_outdated == Some(true)),
+            // Macros run before a renamed stack takes over the values of its parameters.
+            "MissingParameter" => {
+                let has_other_word = |it: &StackName| seen(it).parameter != DEFAULT_WORD;
+                intent.parameter.is_none()
+                    && self.planned.values().any(|it| it.has_macro)
+                    && intent.former.iter().any(has_other_word)
+            }
             "CannotRelease" => self.cannot_be_released(),
             _ => false,
         };
         let is_unfinished = match code {
-            "CannotMove" => is_moving || intent.moves && is_unsettled,
+            "CannotMove" => is_moving || self.moves_unfinished_resource() || self.strands_resource(),
             "CannotRelease" => is_unsettled,
             "StackHasActiveImportsError" if intent.command == Command::Release => {
                 STACKS.iter().any(|it| seen(it).is_moving)
@@ -202,6 +234,13 @@ impl<'a> PlannedStacks<'a> {
             (false, true) if !is_of_others => Some(Reason::Unfinished),
             _ => Some(Reason::Lasting),
         }
+    }
+
+    fn is_protected(&self, name: StackName) -> bool {
+        let (checker, seen) = (self.scene.checker, self.scene.before.stack(name));
+        // A stack that has left the app and stays for a retired export has no version, and the tool may keep the setting.
+        checker.traces(name).any(|stack| stack.is_protected)
+            || (seen.version.is_none() || checker.known(name).is_of_tool) && seen.is_protected
     }
 
     /// Whether a move that is not finished rules the run out: the app has both of its places, or the resource is to go and its old
@@ -270,6 +309,9 @@ impl<'a> PlannedStacks<'a> {
                     self.staying(name, *slot).map(|id| self.scene.before.resources[id].attribute(id, "Arn"));
                 arn.as_ref().and_then(|arn| arn.as_str()).unwrap_or(NEW).to_owned()
             }
+            Source::Read(producer, number) => {
+                self.output(*producer, *number).unwrap_or_else(|| NEW.to_owned())
+            }
             Source::Import(export) => match self.exporter(export) {
                 Some(exporter) => self.value(exporter, &self.planned[&exporter].exports[export].value),
                 None => self.scene.before.export(export).map_or(NEW, |(_, value)| value).to_owned(),
@@ -281,9 +323,18 @@ impl<'a> PlannedStacks<'a> {
     fn staying(&self, name: StackName, slot: Slot) -> Option<&'a String> {
         let (resource, intent) = (&self.planned[&name].resources[&slot], &self.run.intent);
         let id = self.scene.before.stack(name).ids.get(&resource.path(slot))?;
-        let live = &self.scene.before.resources.get(id)?.properties;
-        let stays = match (resource.kind, &resource.name) {
-            (Kind::Param, _) => true,
+        let stays =
+            self.fits(name, slot, id) && intent.recreate != Some((name, slot)) && !intent.kept.contains(id);
+        stays.then_some(id)
+    }
+
+    /// Whether a resource can become the one in a slot without a replacement.
+    fn fits(&self, name: StackName, slot: Slot, id: &str) -> bool {
+        let (resource, intent) = (&self.planned[&name].resources[&slot], &self.run.intent);
+        let Some(live) = self.scene.before.resources.get(id).map(|it| &it.properties) else { return false };
+        match (resource.kind, &resource.name) {
+            (Kind::Param | Kind::Function | Kind::Custom, _) => true,
+            (Kind::Handler | Kind::Switch, _) => id == resource.kind.fixed_name(resource.mark),
             (Kind::Layer, _) => {
                 let is_with_cdk = text(&live["Content"], "S3Bucket") == CDK_BUCKET;
                 let has_place = is_with_cdk == (intent.options.use_cdk_bootstrap_assets == Some(true));
@@ -291,16 +342,52 @@ impl<'a> PlannedStacks<'a> {
             }
             (Kind::Queue, Source::Nothing) => !text(live, "QueueName").starts_with("fixed-"),
             (Kind::Queue, word) => live["QueueName"] == resource.queue_name(&self.value(name, word)),
-        };
-        Some(id).filter(|_| stays && intent.recreate != Some((name, slot)) && !intent.kept.contains(id))
+        }
     }
 
     /// Returns the physical ids of the resources that leave the stacks of the run, or are replaced.
     fn going(&self) -> impl Iterator<Item = String> {
         self.planned.iter().flat_map(|(name, stack)| {
-            let staying: Vec<_> =
+            let mut staying: Vec<_> =
                 stack.resources.keys().filter_map(|slot| self.staying(*name, *slot)).collect();
+            let ids = &self.scene.before.stack(*name).ids;
+            for (slot, function) in stack.resources.iter().filter(|(_, it)| it.kind == Kind::Function) {
+                staying.extend(ids.get(&function.alias_path(*slot)));
+                if self.keeps_value(*name, *slot, function) && self.scene.checker.is_settled(*name) {
+                    staying.extend(ids.get(&function.version_path(*slot)));
+                }
+            }
+            if !self.condition_may_be(*name, false) {
+                staying.extend(ids.get(OPTIONAL));
+            }
             self.scene.checker.owned_by(*name).filter(move |id| !staying.contains(&id))
+        })
+    }
+
+    /// Whether a resource stays, and has its mark and its value already.
+    fn keeps_value(&self, name: StackName, slot: Slot, resource: &Resource) -> bool {
+        let live = self.staying(name, slot).map(|id| &self.scene.before.resources[id]);
+        live.is_some_and(|it| {
+            it.mark() == Some(resource.mark) && it.value() == self.value(name, &resource.value)
+        })
+    }
+
+    /// Only its handler knows whether an update replaces a custom resource.
+    fn updates_custom_resource(&self) -> bool {
+        self.planned.iter().any(|(name, stack)| {
+            let mut customs = stack.resources.iter().filter(|(_, it)| it.kind == Kind::Custom);
+            customs
+                .any(|(slot, it)| self.staying(*name, *slot).is_some() && !self.keeps_value(*name, *slot, it))
+        })
+    }
+
+    /// Whether a new handler or switch is to get a name that another one has.
+    fn wants_taken_fixed_name(&self) -> bool {
+        self.planned.iter().any(|(name, stack)| {
+            stack.resources.iter().filter(|(_, it)| it.kind.has_fixed_name()).any(|(slot, it)| {
+                self.staying(*name, *slot).is_none()
+                    && self.scene.before.resources.contains_key(&it.kind.fixed_name(it.mark))
+            })
         })
     }
 
@@ -421,7 +508,11 @@ impl<'a> PlannedStacks<'a> {
             let keeps = planned.is_some_and(|it| !it.resources.is_empty())
                 && seen.exports.keys().any(|it| retired.contains(it.as_str()));
             let refuses = intent.options.on_export_change == OnExportChange::Refuse;
-            let own = checker.owned_by(*name).filter_map(|id| named_by(before.resources[&id].value()));
+            let is_held = |id: &String| !checker.readers.contains(&before.resources[id].serial);
+            let own = checker
+                .owned_by(*name)
+                .filter(is_held)
+                .filter_map(|id| named_by(before.resources[&id].value()));
             let is_foreign =
                 |id: &String| going.contains(id) && !checker.owns(*name, before.resources[id].serial);
             // A value that stays the same may come from other resources by now, and an export may name a resource that has moved away.

@@ -1,0 +1,70 @@
+//! The direct calls of Lambda for the functions of the apps, their versions and their aliases.
+//!
+//! Source: AWS Lambda API Reference.
+
+use cdkd_http::Failure;
+use serde_json::{Value, json};
+
+use super::cloud::{Actor, Cloud, Refusal, VERSION, function_arn, text};
+use super::faults::failure;
+use super::services::{denial, unknown};
+
+/// `path` is what follows `/functions/` in the address, with the query.
+pub fn answer(
+    cloud: &mut Cloud,
+    actor: &Actor,
+    method: &str,
+    path: &str,
+    input: &Value,
+) -> Result<Value, Failure> {
+    let (name, rest) = path.split_at(path.find(['/', '?']).unwrap_or(path.len()));
+    let name = name.rsplit(":function:").next().unwrap_or(name);
+    let arn = function_arn(name);
+    let done = match (method, rest) {
+        _ if !cloud.resources.contains_key(name) => Err(Refusal::NotFound),
+        ("GET", "") => {
+            Ok(json!({ "Configuration": { "LastUpdateStatus": "Successful", "State": "Active" } }))
+        }
+        ("GET", "/versions") => {
+            let versions = cloud.versions_of(name).map(|(id, _)| json!({ "FunctionArn": id }));
+            Ok(json!({ "Versions": versions.collect::<Value>() }))
+        }
+        ("POST", "/versions") => publish(cloud, actor, name),
+        ("PUT", "/configuration") => cloud.update(actor, name, |it| set(it, input)).map(|()| json!({})),
+        ("PUT", "/aliases/live") => {
+            let point = |alias: &mut Value| alias["FunctionVersion"] = input["FunctionVersion"].clone();
+            cloud.update(actor, &format!("{arn}:live"), point).map(|()| json!({}))
+        }
+        ("DELETE", _) if rest.starts_with("?Qualifier=") => {
+            cloud.delete(actor, &rest.replace("?Qualifier=", &format!("{arn}:"))).map(|()| json!({}))
+        }
+        _ => unknown(&format!("{method} {path}")),
+    };
+    done.map_err(|refusal| match refusal {
+        Refusal::AccessDenied => failure(403, "AccessDeniedException", &denial(actor)),
+        Refusal::NotFound => failure(404, "ResourceNotFoundException", "Function not found"),
+        Refusal::InUse => failure(409, "ResourceConflictException", "An alias references this version."),
+        other => failure(400, "InvalidParameterValueException", &format!("{other:?}")),
+    })
+}
+
+fn set(function: &mut Value, input: &Value) {
+    for (name, value) in input.as_object().into_iter().flatten() {
+        function[name] = value.clone();
+    }
+}
+
+/// If the function has not changed since its last version, Lambda returns that.
+fn publish(cloud: &mut Cloud, actor: &Actor, function: &str) -> Result<Value, Refusal> {
+    let id = match cloud.current_version(function) {
+        Some(id) => id.clone(),
+        None => cloud.create(actor, VERSION, json!({ "FunctionName": function }))?,
+    };
+    let number = cloud.resources[&id].attribute(&id, "Version");
+    Ok(json!({ "FunctionArn": id, "Version": number, "State": "Active" }))
+}
+
+/// Returns the ARN of the version that an alias names.
+pub fn target_of(alias: &Value) -> String {
+    format!("{}:{}", function_arn(text(alias, "FunctionName")), text(alias, "FunctionVersion"))
+}

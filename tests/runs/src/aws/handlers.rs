@@ -1,0 +1,62 @@
+//! The handlers of custom resources. Each is a function of an app, so it answers only for as long as that exists.
+//!
+//! Source: AWS CloudFormation User Guide, "Custom resource request objects" and "Custom resource response objects".
+
+use std::collections::BTreeMap;
+
+use cdkd_http::Failure;
+use serde_json::{Value, json};
+
+use super::cloud::{Actor, CUSTOM, Change, Operation, Refusal, text};
+use super::faults::failure;
+use super::{Account, http};
+
+/// The role with which handlers act.
+pub const ROLE: &str = "handler";
+
+/// The responses so far, by the ids of their requests. A handler does nothing twice.
+#[derive(Default)]
+pub struct Responses(BTreeMap<String, Value>);
+
+pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, Failure> {
+    let actor = Actor { role: ROLE.to_owned(), ..actor.clone() };
+    let mut cloud = account.cloud.borrow_mut();
+    let function = text(event, "ServiceToken").rsplit(':').next().unwrap_or_default();
+    let id = text(event, "PhysicalResourceId").to_owned();
+    let operation = match text(event, "RequestType") {
+        "Create" => Operation::Create,
+        "Update" => Operation::Update,
+        _ => Operation::Delete,
+    };
+    if !cloud.resources.contains_key(function) && !cloud.allows_all {
+        account.tell(|| format!("    {}: {operation:?} {id} finds no {function}", actor.stack));
+        let result = Err(Refusal::NoHandler);
+        cloud.changes.push(Change {
+            actor,
+            operation,
+            id,
+            type_name: CUSTOM.to_owned(),
+            users: Vec::new(),
+            result,
+        });
+        return Err(failure(404, "ResourceNotFoundException", "Function not found"));
+    }
+    let properties = event["ResourceProperties"].clone();
+    let carry_out = || {
+        let done = match operation {
+            Operation::Create => cloud.create(&actor, CUSTOM, properties),
+            Operation::Update => cloud.update(&actor, &id, |it| *it = properties).map(|()| id.clone()),
+            Operation::Delete => cloud.delete(&actor, &id).map(|()| id.clone()).or(Ok(id.clone())),
+        };
+        match done {
+            Ok(id) => json!({ "Status": "SUCCESS", "PhysicalResourceId": id }),
+            Err(why) => json!({ "Status": "FAILED", "PhysicalResourceId": id, "Reason": format!("{why:?}") }),
+        }
+    };
+    let mut responses = account.responses.borrow_mut();
+    let response = responses.0.entry(text(event, "RequestId").to_owned()).or_insert_with(carry_out);
+    let (path, _) = http::path_and_query(text(event, "ResponseURL"));
+    let (bucket, key) = path.split_once('/').unwrap_or_default();
+    account.s3.borrow_mut().write(bucket, key, response.to_string().into_bytes(), None);
+    Ok(json!({}))
+}

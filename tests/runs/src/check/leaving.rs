@@ -1,0 +1,119 @@
+//! Checks how stacks and resources leave: nothing expires that another stack needs, a prune takes what
+//! has left the app, and `auto` moves what it can before anything is deleted.
+
+use super::{Checked, Invariant, Scene, ensure};
+use crate::app::{Kind, Resource, STACKS, Source, StackName, app_of};
+use crate::aws::cloud::{Change, Operation};
+use crate::aws::region_of;
+use crate::run::{Command, Run};
+
+impl Scene<'_> {
+    pub(super) fn check_leaving(&self) -> Checked {
+        let [run] = self.runs else { return Ok(()) };
+        if !run.intent.changes_resources() {
+            return Ok(());
+        }
+        for stack in STACKS {
+            if run.intent.removes(stack) {
+                STACKS.into_iter().try_for_each(|other| self.check_order(run, stack, other))?;
+            }
+            if self.is_calm() && run.has_succeeded() {
+                self.check_pruned(run, stack)?;
+                self.check_moved(run, stack)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether cdkd has been told that a stack depends on another one, or reads from it.
+    fn needs(&self, dependent: StackName, stack: StackName) -> bool {
+        let seen = self.before.stack(dependent);
+        let Some(published) = self.checker.published(dependent).filter(|_| seen.has_record) else {
+            return false;
+        };
+        published.reads().iter().any(|(producer, _)| *producer == stack) && self.checker.is_plain(dependent)
+            || published.depends_on.contains(&stack)
+                && self.checker.known(dependent).has_dependencies_on_record
+    }
+
+    fn check_order(&self, run: &Run, stack: StackName, dependent: StackName) -> Checked {
+        let is_delete_of = |change: &Change, stack: StackName| {
+            change.operation == Operation::Delete
+                && !change.actor.recovers
+                && change.actor.stack.parse() == Ok(stack)
+        };
+        let expires = run.intent.is_unattended()
+            && run.intent.command == Command::Destroy
+            && self.changes.iter().any(|it| is_delete_of(it, stack));
+        ensure(
+            !expires || run.intent.removes(dependent) || !self.needs(dependent, stack),
+            (Invariant::NothingHeldGoes, "a stack expires that another needs"),
+            || format!("{dependent} needs {stack}"),
+        )
+    }
+
+    fn check_pruned(&self, run: &Run, stack: StackName) -> Checked {
+        let has_name = self.checker.known(stack).settings.as_ref().is_some_and(|it| it.is_named);
+        // An empty stack has left only if it is selected.
+        let is_selected = !run.intent.empty.contains(&stack) || run.intent.named_stacks().is_empty();
+        let is_due = run.intent.prunes
+            && is_selected
+            && run.intent.absent.contains(&stack)
+            && has_name
+            && self.checker.can_follow(stack)
+            && self.checker.releases.has_revision(stack);
+        let after = self.after.stack(stack);
+        let what = (Invariant::SuccessMeansTheTemplate, "a prune leaves a stack that has left the app");
+        ensure(!is_due || !after.has_record || !after.retired.is_empty(), what, || stack.to_string())
+    }
+
+    /// A queue that is the same in the old and in the new app keeps its data, if it has only one place in each.
+    fn check_moved(&self, run: &Run, stack: StackName) -> Checked {
+        let is_plain =
+            STACKS.iter().all(|it| self.checker.is_plain(*it) && !self.before.stack(*it).is_moving);
+        let is_source = run.intent.stacks.contains(&stack) || run.intent.removes(stack);
+        let Some(published) =
+            self.checker.published(stack).filter(|_| run.intent.is_auto && is_plain && is_source)
+        else {
+            return Ok(());
+        };
+        let is_literal = |it: &Resource| {
+            it.kind == Kind::Queue
+                && it.name == Source::Nothing
+                && matches!(it.value, Source::Nothing | Source::Word(_))
+        };
+        for (slot, queue) in published.resources.iter().filter(|(_, it)| is_literal(it)) {
+            let old = STACKS
+                .iter()
+                .filter_map(|it| self.checker.published(*it))
+                .flat_map(|it| it.resources.values());
+            let new = run.intent.versions.iter().flat_map(|(name, version)| {
+                self.checker.versions[*version].resources.iter().map(move |(slot, it)| (*name, *slot, it))
+            });
+            let new: Vec<_> = new.filter(|(.., it)| it.is_like(queue)).collect();
+            let &[(target, new_slot, twin)] = new.as_slice() else { continue };
+            let (from, to) = (queue.path(*slot), queue.path(new_slot));
+            let is_vacated = self
+                .published(stack)
+                .is_none_or(|it| it.resources.get(slot).is_none_or(|it| it.kind != Kind::Queue));
+            let can_move = twin == queue
+                && old.filter(|it| it.is_like(queue)).count() == 1
+                && is_vacated
+                && !self.before.stack(target).ids.contains_key(&to)
+                && app_of(target) == app_of(stack)
+                && region_of(target) == region_of(stack)
+                && !self.after.stack(stack).ids.contains_key(&from);
+            let id = self.before.stack(stack).ids.get(&from);
+            let is_known = id.and_then(|id| self.before.resources.get(id)).is_some_and(|it| {
+                !self.checker.adopted.contains(&it.serial)
+                    && !it.properties["QueueName"].to_string().contains("fixed-")
+            });
+            ensure(
+                !can_move || !is_known || id == self.after.stack(target).ids.get(&to),
+                (Invariant::SuccessMeansTheTemplate, "a queue is created anew although it could move"),
+                || format!("{stack}.{from} and {target}.{to}"),
+            )?;
+        }
+        Ok(())
+    }
+}

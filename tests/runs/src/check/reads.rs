@@ -1,0 +1,148 @@
+//! Checks what a stack gets for reading outputs with `Fn::GetStackOutput`. A read refuses nothing that somebody has asked for. But
+//! the readers in a run get their new values before an old resource is deleted, and what nobody attends deletes nothing under a reader.
+
+use std::collections::BTreeSet;
+
+use super::view::View;
+use super::{Checked, Checker, Invariant, Scene, ensure};
+use crate::app::{STACKS, Source, Stack, StackName};
+use crate::aws::cloud::{Change, Operation};
+use crate::run::{Command, Run};
+
+impl Checker {
+    /// Notes which resources may have got their values through a read.
+    pub(super) fn note_readers(&mut self, runs: &[Run], after: &View, changes: &[Change]) {
+        for change in changes.iter().filter(|change| change.operation != Operation::Delete) {
+            let stack = change.actor.stack.parse().ok().filter(|it| STACKS.contains(it));
+            let (Some(stack), Some(live)) = (stack, after.resources.get(&change.id)) else {
+                continue;
+            };
+            let deployed = runs.iter().filter_map(|run| run.intent.versions.get(&stack));
+            let mut versions = self.traces(stack).chain(deployed.map(|it| &self.versions[*it]));
+            let reads = versions.any(|version| {
+                version
+                    .resources
+                    .values()
+                    .any(|it| live.mark() == Some(it.mark) && version.is_read(&it.value))
+            });
+            drop(versions);
+            if reads {
+                self.readers.insert(live.serial);
+            } else if change.result.is_ok() && self.is_settled(stack) && runs.iter().all(Run::has_succeeded) {
+                self.readers.remove(&live.serial);
+            }
+        }
+    }
+
+    /// Returns the stacks whose outputs a stack may have read.
+    pub(super) fn producers(&self, stack: StackName) -> BTreeSet<StackName> {
+        self.traces(stack).flat_map(Stack::reads).map(|(producer, _)| producer).collect()
+    }
+}
+
+impl Scene<'_> {
+    pub(super) fn check_reads(&self) -> Checked {
+        let [run] = self.runs else { return Ok(()) };
+        let deletes = self.changes.iter().filter(|it| it.operation == Operation::Delete && it.result.is_ok());
+        for delete in deletes.filter(|it| !it.actor.recovers && run.intent.changes_resources()) {
+            for reader in STACKS {
+                self.check_delete(run, delete, reader)?;
+            }
+        }
+        if run.intent.follows() && run.has_succeeded() && run.intent.changes_resources() {
+            STACKS.into_iter().try_for_each(|reader| self.check_follows(run, reader))?;
+        }
+        Ok(())
+    }
+
+    fn check_delete(&self, run: &Run, delete: &Change, reader: StackName) -> Checked {
+        let Ok(owner) = delete.actor.stack.parse::<StackName>() else { return Ok(()) };
+        let has = |view: &View, id: &String| view.stack(reader).ids.values().any(|it| it == id);
+        let is_victim = |id: &&String| {
+            let Some(serial) = self.before.resources.get(*id).map(|it| it.serial) else { return false };
+            self.checker.readers.contains(&serial)
+                && !self.checker.may_stay.contains(&serial)
+                && !self.checker.adopted.contains(&serial)
+                && has(self.before, id)
+                && (has(self.after, id) || run.intent.command == Command::Destroy)
+        };
+        let Some(victim) = delete.users.iter().find(is_victim) else { return Ok(()) };
+        let detail = || format!("{owner} deletes {}, which {victim} of {reader} has", delete.id);
+        if run.intent.is_unattended() {
+            let what = (Invariant::NothingHeldGoes, "a run that nobody attends deletes under a reader");
+            return ensure(!self.reads_from(reader, owner, &STACKS.into()), what, detail);
+        }
+        let takes_part =
+            |stack: &StackName| run.intent.stacks.contains(stack) || self.has_to_follow(run, *stack);
+        let members: BTreeSet<_> = STACKS.into_iter().filter(takes_part).collect();
+        // A stack that takes no part goes on passing the old value on, so its readers cannot get another.
+        let passes_it_on =
+            |stack: &StackName| *stack != owner && self.after.stack(*stack).has_output_naming(&delete.id);
+        if STACKS.iter().filter(|it| !members.contains(it)).any(passes_it_on) {
+            return Ok(());
+        }
+        let what = (Invariant::NothingHeldGoes, "a resource is deleted under a reader in the same run");
+        ensure(!members.contains(&reader) || !self.reads_from(reader, owner, &members), what, detail)
+    }
+
+    /// Whether a stack has published a read of another one, directly or through some of these stacks.
+    fn reads_from(&self, reader: StackName, producer: StackName, through: &BTreeSet<StackName>) -> bool {
+        let Some(stack) = self.checker.published(reader) else { return false };
+        let exporters = stack.imports().into_iter().filter_map(|it| Some(self.before.export(it)?.0));
+        let mut next = stack.reads().into_iter().map(|(stack, _)| stack).chain(exporters);
+        next.any(|it| {
+            it == producer || it < reader && through.contains(&it) && self.reads_from(it, producer, through)
+        })
+    }
+
+    /// Whether nothing excuses a stack from following the run. One that reads an output which is gone is left alone.
+    fn has_to_follow(&self, run: &Run, name: StackName) -> bool {
+        let Some(stack) = self.checker.published(name) else { return false };
+        let is_there = |(producer, number): &(StackName, u8)| {
+            let planned = run.intent.versions.get(producer).map(|it| &self.checker.versions[*it]);
+            self.after.output(*producer, *number).is_some()
+                && !self.after.stack(*producer).is_being_destroyed
+                && !run.intent.removes(*producer)
+                && planned.is_none_or(|it| it.outputs.contains_key(number))
+        };
+        run.intent.follows()
+            && !run.intent.removes(name)
+            && self.checker.members(run).contains(&name)
+            && self.checker.can_follow(name)
+            && self.checker.is_plain(name)
+            && !self.before.stack(name).is_of_newer_tool
+            && stack.reads().iter().all(is_there)
+    }
+
+    fn check_follows(&self, run: &Run, reader: StackName) -> Checked {
+        let is_reached = |producer: &StackName| {
+            run.intent.stacks.contains(producer) || run.outcome(*producer) == "deployed"
+        };
+        let stale = self.outdated_reads(self.after, reader).into_iter().find(is_reached);
+        ensure(
+            stale.is_none() || run.intent.stacks.contains(&reader) || !self.has_to_follow(run, reader),
+            (Invariant::SuccessMeansTheTemplate, "a reader does not follow"),
+            || format!("{reader} has an old value of {stale:?}"),
+        )
+    }
+
+    /// Returns the stacks whose outputs have other values after the runs than those which a reader has in a view.
+    pub(super) fn outdated_reads(&self, view: &View, reader: StackName) -> BTreeSet<StackName> {
+        let Some(stack) = self.checker.published(reader) else { return BTreeSet::new() };
+        let seen = view.stack(reader);
+        let of_resources = stack.resources.iter().filter_map(|(slot, resource)| {
+            let live = view.resources.get(seen.ids.get(&resource.path(*slot))?)?;
+            let is_known = !self.checker.adopted.contains(&live.serial);
+            is_known.then(|| (&resource.value, live.value()))
+        });
+        let of_outputs =
+            stack.outputs.iter().filter_map(|(number, it)| Some((it, view.output(reader, *number)?)));
+        let outdated = |(source, value): (&Source, &str)| match source {
+            Source::Read(producer, number) if self.after.output(*producer, *number) != Some(value) => {
+                Some(*producer)
+            }
+            _ => None,
+        };
+        of_resources.chain(of_outputs).filter_map(outdated).collect()
+    }
+}

@@ -1,0 +1,128 @@
+//! Confirms that a move which a run asks for is not possible. `docs/moves.md` has the rules.
+
+use super::PlannedStacks;
+use crate::app::{Kind, Resource, Slot, StackName};
+use crate::aws::region_of;
+
+/// A resource of a template, with its place.
+#[derive(Clone, Copy)]
+struct Placed<'a> {
+    stack: StackName,
+    slot: Slot,
+    resource: &'a Resource,
+}
+
+impl Placed<'_> {
+    fn path(&self) -> String {
+        self.resource.path(self.slot)
+    }
+}
+
+/// A resource that leaves its place, and a new place for one with the same mark.
+struct Candidate<'a> {
+    from: Placed<'a>,
+    to: Placed<'a>,
+}
+
+impl PlannedStacks<'_> {
+    /// Whether the app and the input rule out a move, whatever earlier runs have left unfinished.
+    pub(super) fn has_impossible_move(&self) -> bool {
+        let candidates = self.candidates();
+        let asked: Vec<_> =
+            candidates.iter().filter(|it| self.run.intent.is_auto || self.is_listed(it)).collect();
+        let is_impossible = |it: &&Candidate<'_>| {
+            self.is_ambiguous(it, &asked) || self.enters_expiring_stack(it) || self.is_replaced_on_its_way(it)
+        };
+        asked.iter().any(is_impossible) || self.leaves_something_unlisted()
+    }
+
+    /// Whether a run that has not come to its end has touched a resource that is to move.
+    pub(super) fn moves_unfinished_resource(&self) -> bool {
+        let is_unfinished = |stack: StackName| {
+            !self.scene.checker.is_settled(stack) || self.scene.before.stack(stack).has_journal
+        };
+        self.run.intent.moves
+            && self.candidates().iter().any(|it| is_unfinished(it.from.stack) || is_unfinished(it.to.stack))
+    }
+
+    /// Whether a resource has left its stack and has arrived nowhere, while the run has neither its old place nor its new one.
+    pub(super) fn strands_resource(&self) -> bool {
+        let before = self.scene.before;
+        let has = |name: &StackName, path: &str| {
+            self.planned
+                .get(name)
+                .is_some_and(|stack| stack.resources.iter().any(|(slot, it)| it.path(*slot) == path))
+        };
+        self.planned.keys().any(|name| {
+            before.stack(*name).departures.iter().any(|departure| {
+                let (target, path) = &departure.to;
+                let has_arrived = before.stack(*target).ids.values().any(|id| *id == departure.id);
+                !has_arrived && !has(name, &departure.from) && !has(target, path)
+            })
+        })
+    }
+
+    fn candidates(&self) -> Vec<Candidate<'_>> {
+        let (mut leavers, mut vacancies) = (Vec::<Placed<'_>>::new(), Vec::new());
+        for (name, planned) in &self.planned {
+            let seen = self.scene.before.stack(*name);
+            let place = |(slot, resource): (&Slot, _)| Placed { stack: *name, slot: *slot, resource };
+            let wanted: Vec<_> = planned.resources.iter().map(place).collect();
+            let earlier = self.scene.checker.traces(*name).flat_map(|it| &it.resources);
+            for placed in earlier.map(place) {
+                let is_same = |it: &Placed<'_>| it.stack == placed.stack && it.path() == placed.path();
+                let is_there = seen.has_journal || seen.is_moving || seen.ids.contains_key(&placed.path());
+                if is_there && !wanted.iter().any(is_same) && !leavers.iter().any(is_same) {
+                    leavers.push(placed);
+                }
+            }
+            vacancies.extend(wanted.into_iter().filter(|it| !seen.ids.contains_key(&it.path())));
+        }
+        let mut candidates = Vec::new();
+        for from in leavers {
+            let alike = vacancies.iter().filter(|to| {
+                to.resource.is_like(from.resource) && region_of(to.stack) == region_of(from.stack)
+            });
+            candidates.extend(alike.map(|to| Candidate { from, to: *to }));
+        }
+        candidates
+    }
+
+    /// A rollback lists the moves that lead back by itself.
+    fn is_listed(&self, candidate: &Candidate<'_>) -> bool {
+        let from = format!("{}.{}", candidate.from.stack, candidate.from.path());
+        self.run.intent.is_rollback() || self.run.intent.listed.contains(&from)
+    }
+
+    /// Whether another resource could take the same place, or this one another place. `auto` minds that only for data.
+    fn is_ambiguous(&self, candidate: &Candidate<'_>, asked: &[&Candidate<'_>]) -> bool {
+        let rivals = asked.iter().filter(|it| it.from.resource.is_like(candidate.from.resource));
+        rivals.count() > 1 && (candidate.from.resource.kind == Kind::Queue || self.is_listed(candidate))
+    }
+
+    fn enters_expiring_stack(&self, candidate: &Candidate<'_>) -> bool {
+        let (from, to) =
+            (self.scene.before.stack(candidate.from.stack), self.scene.before.stack(candidate.to.stack));
+        let begins_to_expire =
+            !to.was_deployed && self.run.intent.settings.as_ref().is_some_and(|it| it.expires);
+        candidate.from.stack != candidate.to.stack && !from.expires && (to.expires || begins_to_expire)
+    }
+
+    fn is_replaced_on_its_way(&self, candidate: &Candidate<'_>) -> bool {
+        let Candidate { from, to } = candidate;
+        let id = self.scene.before.stack(from.stack).ids.get(&from.path());
+        from.stack != to.stack
+            && self.is_listed(candidate)
+            && id.is_none_or(|id| !self.fits(to.stack, to.slot, id))
+    }
+
+    /// Whether a stack that has left the app keeps a resource of which neither the mapping file nor `prune` says where it goes.
+    fn leaves_something_unlisted(&self) -> bool {
+        let intent = &self.run.intent;
+        let has_unlisted = |stack: &StackName| {
+            let seen = self.scene.before.stack(*stack);
+            seen.ids.keys().any(|path| !intent.listed.contains(&format!("{stack}.{path}")))
+        };
+        !intent.is_rollback() && intent.former.iter().any(has_unlisted)
+    }
+}

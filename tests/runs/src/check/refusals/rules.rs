@@ -1,0 +1,92 @@
+//! Confirms that a rule of the installation forbids a run. A stack that does not change is not concerned.
+
+use super::PlannedStacks;
+use crate::app::{Kind, OPTIONAL, Source, StackName};
+use crate::aws::revealed;
+use crate::history::Rule;
+
+impl PlannedStacks<'_> {
+    pub(super) fn breaks_rule(&self) -> bool {
+        let Some((rule, stack)) = self.scene.checker.rule else { return false };
+        if !self.planned.contains_key(&stack) || !self.may_change(stack) {
+            return false;
+        }
+        let is_rejected = self.scene.verdicts.iter().any(|it| !it.is_allowed);
+        match rule {
+            Rule::SavedPlan => !self.scene.is_permitted(self.run, rule),
+            Rule::Review => is_rejected,
+            Rule::NoNewQueue => is_rejected && self.may_create_queue(stack),
+            Rule::NamedDataLoss => false,
+        }
+    }
+
+    fn may_create_queue(&self, name: StackName) -> bool {
+        let (stack, seen) = (&self.planned[&name], self.scene.before.stack(name));
+        let mut queues = stack.resources.iter().filter(|(_, it)| it.kind == Kind::Queue);
+        stack.is_broken
+            || !seen.ids.contains_key(OPTIONAL) && self.condition_may_be(name, true)
+            || seen.has_journal
+            || queues.any(|(slot, it)| !seen.ids.contains_key(&it.path(*slot)))
+    }
+
+    /// Whether the run has anything to do in a stack.
+    fn may_change(&self, name: StackName) -> bool {
+        let (checker, intent) = (self.scene.checker, &self.run.intent);
+        let (stack, known) = (&self.planned[&name], checker.known(name));
+        let has_other_settings = intent.versions.contains_key(&name)
+            && intent.settings.as_ref().is_some_and(|it| it.expires || known.settings.as_ref() != Some(it));
+        let is_as_deployed = checker.published(name) == Some(stack)
+            && checker.is_plain(name)
+            && checker.releases.has_revision(name)
+            && !self.scene.before.stack(name).is_moving
+            && !intent.removes(name)
+            && intent.kept.is_empty();
+        !is_as_deployed || has_other_settings || self.has_other_values(name)
+    }
+
+    /// Whether the template that a stack has published would give other values now.
+    fn has_other_values(&self, name: StackName) -> bool {
+        let (stack, before) = (&self.planned[&name], self.scene.before);
+        let seen = before.stack(name);
+        let differs = |source: &Source, value: &str| revealed(&self.value(name, source)) != revealed(value);
+        let has_other_resource = stack.resources.iter().any(|(slot, resource)| {
+            self.staying(name, *slot).is_none_or(|id| {
+                resource.kind != Kind::Layer && differs(&resource.value, before.resources[id].value())
+            })
+        });
+        let has_other_export = stack
+            .exports
+            .iter()
+            .any(|(export, it)| seen.exports.get(export).is_none_or(|value| differs(&it.value, value)));
+        let has_other_output = stack
+            .outputs
+            .iter()
+            .any(|(number, it)| before.output(name, *number).is_none_or(|value| differs(it, value)));
+        has_other_resource
+            || has_other_output
+            || self.condition_may_be(name, !seen.ids.contains_key(OPTIONAL))
+            || has_other_export
+            || differs(&Source::Parameter, &seen.parameter)
+            || stack.imports().iter().any(|import| self.has_other_origin(name, import))
+    }
+
+    /// Whether a consumer has to note that an export comes from another place, although it may have the same value.
+    fn has_other_origin(&self, consumer: StackName, export: &str) -> bool {
+        let Some(exporter) = self.exporter(export) else {
+            return self.scene.has_other_origin(consumer, export);
+        };
+        let (now, earlier) = (&self.planned[&exporter], self.scene.checker.published(exporter));
+        let Some(earlier) = earlier.filter(|it| it.exports.get(export) == now.exports.get(export)) else {
+            return true;
+        };
+        let mut source = &now.exports[export].value;
+        while let Some(slot) = source.slot() {
+            if earlier.resources.get(&slot) != now.resources.get(&slot) {
+                return true;
+            }
+            source = &now.resources[&slot].value;
+        }
+        matches!(source, Source::Import(passed_on) if self.has_other_origin(exporter, passed_on))
+            || self.scene.has_other_origin(consumer, export)
+    }
+}

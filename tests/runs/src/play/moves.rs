@@ -1,0 +1,91 @@
+//! Plays the histories in which queues only move. No queue is ever deleted or created again, and each has exactly one owner
+//! wherever a run ends (rule P33).
+
+use super::{Player, dry_run};
+use crate::app::{Edit, STACKS, Setting};
+use crate::aws::cloud::QUEUE;
+use crate::aws::reviewer::steps_of;
+use crate::check::{Invariant, Violation};
+use crate::history::{Action, Deploy, History, Step};
+
+impl Player<'_> {
+    pub(super) async fn play_moves(&mut self, history: &History, finishes: bool) -> Result<(), Violation> {
+        let mut first = None;
+        for (number, step) in history.steps.iter().enumerate() {
+            self.account.tell(|| format!("---- step {number}"));
+            self.attempt(step).await.map_err(|violation| violation.at(number))?;
+            let queues = first.get_or_insert_with(|| self.queues());
+            self.check_queues(queues).map_err(|violation| violation.at(number))?;
+        }
+        let Some(queues) = first.filter(|_| finishes) else { return Ok(()) };
+        self.finish_moves(&queues).await.map_err(|violation| violation.at(history.steps.len()))
+    }
+
+    /// `auto` sees only the stacks of the run, so whoever deploys one alone reads its plan first.
+    async fn attempt(&mut self, step: &Step) -> Result<(), Violation> {
+        self.apps.edit(&step.edits);
+        if let Action::Deploy(deploy) = &step.action
+            && deploy.options.exclusively
+            && let Some(intent) = self.deploy(deploy)
+        {
+            let plans = self.run(dry_run(&intent), None, &[]).await?.0.preview().plans;
+            let mut steps = STACKS.into_iter().flat_map(|stack| steps_of(&plans, stack));
+            let is_unwanted = |operation| operation == "create" || operation == "delete";
+            let has_journal = STACKS.iter().any(|it| self.checker.view.stack(*it).has_journal);
+            if has_journal || steps.any(|it| it["type"] == QUEUE && is_unwanted(&it["operation"])) {
+                return Ok(());
+            }
+        }
+        self.step(&Step { edits: Vec::new(), ..step.clone() }).await
+    }
+
+    /// Returns the serials of the queues.
+    fn queues(&self) -> Vec<u64> {
+        self.checker.view.resources.values().filter(|it| it.type_name == QUEUE).map(|it| it.serial).collect()
+    }
+
+    fn check_queues(&self, first: &[u64]) -> Result<(), Violation> {
+        let (view, now) = (&self.checker.view, self.queues());
+        if now != first {
+            let detail = format!("they were {first:?}, and are {now:?}");
+            return Err(Violation::new(
+                Invariant::NothingHeldGoes,
+                "a queue that moves comes or goes",
+                &detail,
+            ));
+        }
+        // A journal has what the record does not show yet.
+        let stacks = STACKS.map(|it| view.stack(it));
+        if stacks.iter().any(|it| it.has_journal) {
+            return Ok(());
+        }
+        for (id, _) in view.resources.iter().filter(|(_, it)| it.type_name == QUEUE) {
+            let owners = stacks.iter().flat_map(|it| it.ids.values()).filter(|it| *it == id).count();
+            // A queue that has left belongs to its former stack until the new one has it.
+            let is_on_its_way = stacks.iter().flat_map(|it| &it.departures).any(|it| it.id == *id);
+            if owners > 1 || owners == 0 && !is_on_its_way {
+                let detail = format!("{id} has {owners}");
+                return Err(Violation::new(
+                    Invariant::Ownership,
+                    "a queue has not exactly one owner",
+                    &detail,
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish_moves(&mut self, queues: &[u64]) -> Result<(), Violation> {
+        self.account.tell(|| "---- the faults stop".to_owned());
+        self.apps.edit(&STACKS.map(|it| Edit::Set(it, Setting::Broken(false))));
+        let Some(intent) = self.deploy(&Deploy { moves_equal: true, ..Deploy::default() }) else {
+            return Ok(());
+        };
+        let (run, _) = self.run(intent, None, &[]).await?;
+        if !run.has_succeeded() || STACKS.iter().any(|it| self.checker.view.stack(*it).is_moving) {
+            let what = "a run without faults does not finish the moves";
+            return Err(Violation::new(Invariant::NoDeadEnd, what, &format!("{:?}", run.failure)));
+        }
+        self.check_queues(queues)
+    }
+}
