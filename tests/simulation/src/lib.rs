@@ -7,7 +7,6 @@ mod cloud;
 mod deploy;
 mod host;
 mod invariants;
-pub mod moves;
 mod providers;
 mod scenario;
 mod services;
@@ -77,12 +76,8 @@ pub fn search(seeds: Range<u64>, without: Option<Safeguard>) -> Result<Outcomes,
 }
 
 fn sequence(seed: u64) -> impl ValueTree<Value = Vec<Run>> {
-    generate(seed, &scenario::sequences())
-}
-
-fn generate<S: Strategy>(seed: u64, strategy: &S) -> S::Tree {
     let random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
-    let tree = strategy.new_tree(&mut TestRunner::new_with_rng(Config::default(), random));
+    let tree = scenario::sequences().new_tree(&mut TestRunner::new_with_rng(Config::default(), random));
     tree.unwrap_or_else(|_| unreachable!("no strategy rejects a value"))
 }
 

@@ -73,7 +73,7 @@ fn edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-pub fn fault() -> impl Strategy<Value = Fault> {
+fn fault() -> impl Strategy<Value = Fault> {
     let code = || select(&["AccessDenied", "InvalidRequest", "Throttling", "GeneralServiceException"][..]);
     prop_oneof![
         4 => code().prop_map(Fault::Before),

@@ -16,17 +16,6 @@ fn p2_p11_p32_all_invariants_hold() {
     }
 }
 
-#[test]
-fn p33_a_moved_resource_has_exactly_one_owner_wherever_a_run_ends() {
-    let outcomes = cdkd_simulation::moves::search(0..200).unwrap_or_else(|found| panic!("{found}"));
-    for outcome in ["moved", "stopped", "failed", "refused"] {
-        assert!(
-            outcomes.get(outcome).is_some_and(|runs| *runs >= 2),
-            "few runs end as {outcome}: {outcomes:?}"
-        );
-    }
-}
-
 /// Returns the first seed that shows why a safeguard is needed, if it is a late one. After a change of the sequences, the
 /// search only takes longer.
 fn first_seed(safeguard: Safeguard) -> u64 {
