@@ -1,4 +1,4 @@
-//! Checks how stacks and resources leave: nothing expires that another stack needs, a prune takes what
+//! Checks how stacks and resources leave: dependent stacks go first, nothing expires that another stack needs, a prune takes what
 //! has left the app, and `auto` moves what it can before anything is deleted.
 
 use super::{Checked, Invariant, Scene, ensure};
@@ -42,14 +42,27 @@ impl Scene<'_> {
                 && !change.actor.recovers
                 && change.actor.stack.parse() == Ok(stack)
         };
-        let expires = run.intent.is_unattended()
-            && run.intent.command == Command::Destroy
-            && self.changes.iter().any(|it| is_delete_of(it, stack));
-        ensure(
-            !expires || run.intent.removes(dependent) || !self.needs(dependent, stack),
-            (Invariant::NothingHeldGoes, "a stack expires that another needs"),
-            || format!("{dependent} needs {stack}"),
-        )
+        let Some(first) = self.changes.iter().position(|it| is_delete_of(it, stack)) else { return Ok(()) };
+        if !self.needs(dependent, stack) {
+            return Ok(());
+        }
+        let detail = || format!("{dependent} needs {stack}");
+        if !run.intent.removes(dependent) {
+            let expires = run.intent.is_unattended() && run.intent.command == Command::Destroy;
+            return ensure(
+                !expires,
+                (Invariant::NothingHeldGoes, "a stack expires that another needs"),
+                detail,
+            );
+        }
+        let deletes_later = self.changes[first..].iter().any(|it| is_delete_of(it, dependent));
+        let keeps_resources = self.after.stack(dependent).ids.values().any(|id| {
+            self.after.resources.get(id).is_some_and(|it| !self.checker.may_stay.contains(&it.serial))
+        });
+        // A stack may stay for a retired export.
+        let is_due = self.after.stack(dependent).retired.is_empty();
+        let what = (Invariant::NothingHeldGoes, "a stack goes before one that depends on it");
+        ensure(!(deletes_later || keeps_resources && is_due), what, detail)
     }
 
     fn check_pruned(&self, run: &Run, stack: StackName) -> Checked {
