@@ -43,8 +43,8 @@ pub(crate) fn add(
     if added.is_empty() { Ok(()) } else { selection.add(added, &order) }
 }
 
-/// Looks after the deployed stacks that are empty in the app, and that no prune or mapping file has added. With `auto`, their resources
-/// may move within their stage. Otherwise the run is refused (rule T16).
+/// Looks after the deployed stacks that are empty in the app, and that are not in the run yet. They are pruned, or with `auto` their
+/// resources may move within their stage. Otherwise the run is refused (rule T16).
 pub(crate) async fn add_emptied(
     invocation: &Invocation,
     selection: &mut Selection,
@@ -60,15 +60,20 @@ pub(crate) async fn add_emptied(
         let of_stage = selection.stacks.iter().filter(|other| other.stage == stack.stage);
         let after: BTreeSet<_> =
             of_stage.map(SelectedStack::key).filter(|key| !members.contains_key(key)).collect();
-        if !input.moves.auto || after.is_empty() {
+        let Some(record) = invocation.state.records().tree(&key, &[]).await?.merged() else { continue };
+        // The app names the stack itself, so a prune needs no name on its record.
+        let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
+        if after.is_empty() || !(is_pruned || input.moves.auto) {
             return Err(emptied_stack(stack));
         }
-        let Some(record) = invocation.state.records().tree(&key, &[]).await?.merged() else { continue };
-        selection
-            .notices
-            .push(format!("stack `{}` is empty, and is removed once its resources have moved", key.stack));
+        let (reason, outcome) = if is_pruned {
+            (StackReason::Leaving, "is destroyed")
+        } else {
+            (StackReason::MoveSource, "is removed once its resources have moved")
+        };
+        selection.notices.push(format!("stack `{}` is empty, and {outcome}", key.stack));
         let leaving = LeavingStack { key: key.clone(), record, after };
-        add(invocation, selection, members, StackReason::MoveSource, vec![leaving])?;
+        add(invocation, selection, members, reason, vec![leaving])?;
         for added in selection.stacks.iter_mut().filter(|added| added.key() == key) {
             added.stage.clone_from(&stack.stage);
         }

@@ -5,15 +5,17 @@ use cdkd_aws::references::View;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::DeployTask;
+use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::safeguard::Safeguard;
 use cdkd_core::state::tree::key_of;
-use cdkd_core::{Kind, Result};
+use cdkd_core::{Code, Kind, Result};
 
 use crate::plans::planned_stacks;
 use crate::read;
@@ -107,6 +109,21 @@ fn released(planned_stacks: &PlannedStacks) -> ReleasedExports {
     }
 }
 
+/// Looks up what a stack reads. Returns `None` for a follower whose output is gone, because the plan leaves it alone.
+async fn import(
+    view: &View<'_>,
+    stack: &UnplannedStack,
+    planned_stacks: &PlannedStacks,
+    released: &ReleasedExports,
+) -> Result<Option<Imported>> {
+    match view.import(stack.key(), &stack.reads(), planned_stacks, released).await {
+        Err(error) if stack.reason() == StackReason::Follower && error.code() == Code::OutputNotFound => {
+            Ok(None)
+        }
+        imported => imported.map(Some),
+    }
+}
+
 /// Returns what the stacks would create after the moves so far.
 async fn newcomers(
     invocation: &Invocation,
@@ -117,7 +134,7 @@ async fn newcomers(
     let mut planned_stacks = planned_stacks(stacks)?;
     let (released, mut newcomers) = (released(&planned_stacks), Vec::new());
     for stack in stacks {
-        let imported = view.import(stack.key(), &stack.reads(), &planned_stacks, &released).await?;
+        let Some(imported) = import(view, stack, &planned_stacks, &released).await? else { continue };
         let evaluate = || mover.evaluate(stack, &imported);
         let (new, listings) =
             invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
@@ -134,7 +151,7 @@ async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStac
     let mut planned_stacks = planned_stacks(stacks)?;
     let (released, mut plans) = (released(&planned_stacks), Vec::new());
     for stack in stacks {
-        let imported = view.import(stack.key(), &stack.reads(), &planned_stacks, &released).await?;
+        let Some(imported) = import(view, stack, &planned_stacks, &released).await? else { continue };
         match read::plan(invocation, stack, &imported).await {
             Ok(planned) => {
                 for (path, part) in &planned.parts {
