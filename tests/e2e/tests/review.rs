@@ -136,12 +136,27 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
     assert_eq!(state(), "deployed");
 }
 
+/// Returns a handler that writes the SSM parameter which the properties `Name` and `Value` describe. No plan can foresee that.
+fn writer(world: &cdkd_e2e::World, name: &str) -> Handler {
+    let api = world.aws.api().clone();
+    Handler::new(world, name, move |event| {
+        let (name, value) = (&event["ResourceProperties"]["Name"], &event["ResourceProperties"]["Value"]);
+        let request = json!({ "Name": name, "Value": value, "Type": "String", "Overwrite": true });
+        api.json(cdkd_test_support::Json::Ssm, "PutParameter", &request).unwrap();
+        Some(success(event, name.as_str().unwrap(), &json!({})))
+    })
+}
+
+fn written(writer: &Handler, name: &str, value: &str) -> Value {
+    json!({ "Type": "Custom::Written", "Properties": { "ServiceToken": writer.token, "Name": name, "Value": value } })
+}
+
 #[test]
 fn a_declined_second_plan_says_what_the_first_has_done() {
     let world = world();
-    // The second stack reads a parameter that the first one changes, which no plan can foresee.
+    let writer = writer(&world, "declined-writer");
     let app = |name: &str| {
-        let setting = json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Name": "/declined/name", "Type": "String", "Value": name } });
+        let setting = written(&writer, "/declined/name", name);
         let queue = json!({ "Type": QUEUE, "Properties": { "QueueName": { "Ref": "Name" } } });
         let parameters =
             json!({ "Name": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/declined/name" } });
@@ -225,8 +240,9 @@ fn a_permission_from_a_response_or_a_deleted_denial_needs_an_approval() {
 #[test]
 fn a_permission_from_a_parameter_that_an_earlier_stack_changes_needs_an_approval() {
     let world = world();
+    let writer = writer(&world, "trusted-writer");
     let app = |who: &str, note: &str| {
-        let parameter = |name: &str, value: &str| json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Name": name, "Type": "String", "Value": value } });
+        let parameter = |name: &str, value: &str| written(&writer, name, value);
         let values = json!({ "Who": parameter("/trusted/who", &format!("arn:aws:iam::{who}:root")), "Note": parameter("/trusted/note", note) });
         let trust = json!({ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": { "Ref": "Who" } } });
         let role = json!({ "RoleName": "by-parameter", "Description": "{{resolve:ssm:/trusted/note}}", "AssumeRolePolicyDocument": { "Statement": [trust] } });

@@ -83,7 +83,7 @@ fn e21_who_imports_is_told_or_refused_and_never_guessed() {
     };
     let (import, read) = (
         json!({"export": "Vpc", "stack": "Net", "region": "us-east-1"}),
-        json!({"output": "Plain", "stack": "Net", "region": "us-east-1"}),
+        json!({"output": "Plain", "stack": "Net", "region": "us-east-1", "missing": true}),
     );
     let expected = json!({"stacks": [
         stack("Net", json!([]), json!([]), json!(["Vpc", "Zone"])),
