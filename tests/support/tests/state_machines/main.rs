@@ -567,7 +567,7 @@ fn destroys() {
     let destroy = |levels_: &str, script: Value, route: &str| {
         machines.check("cdkd-destroy", &json!({"levels": levels(levels_), "script": script}), route)
     };
-    let head = "Lock stacks, May the run go on?, Prepare";
+    let head = "Lock stacks, May the run go on?, Prepare, Is a move unfinished?";
     let gone = "Resolve, Scan references, Clean up, Cleaned up?, Commit";
     let good = "Finish, Did every stack succeed?, Destroyed";
     let bad = "Finish, Did every stack succeed?, Destroy failed";
@@ -593,8 +593,13 @@ fn destroys() {
         json!({"save-state begin": [{"recover": true}]}),
         &format!(
             "Lock stacks, May the run go on?, Recover stacks [Web: Recover, Recovered?, Stack recovered], \
-             Did all recover?, Prepare, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
+             Did all recover?, Prepare, Is a move unfinished?, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"
         ),
+    );
+    destroy(
+        "Web",
+        json!({"resolve prepare": [{"moves": 1}]}),
+        &format!("{head}, Take moves back, Destroy stacks [Web: {gone}], {ALL_STARTED}, {good}"),
     );
 
     let planned = "Lock stacks, May the run go on?, Plan destroy";
@@ -643,7 +648,7 @@ fn destroys() {
     let run = destroy(
         "Web Db; Db",
         json!({"resolve prepare": [failure("StackHasActiveImportsError")]}),
-        &format!("{head}, Abort all, Destroy failed"),
+        "Lock stacks, May the run go on?, Prepare, Abort all, Destroy failed",
     );
     assert_eq!(run.payload("save-state", "abort")["stacks"], json!([locked("Web"), locked("Db")]));
 }

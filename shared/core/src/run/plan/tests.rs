@@ -210,8 +210,8 @@ fn one_verdict_has_all_refusals() {
     let expected = {
         use Code::*;
         [
-            ExportNameTakenError,
             TerminationProtected,
+            ExportNameTakenError,
             DataLossRefused,
             ApprovalRequired,
             RefusedByRule,
@@ -219,7 +219,7 @@ fn one_verdict_has_all_refusals() {
         ]
     };
     assert_eq!(codes(&verdict), expected);
-    assert_eq!(verdict.check().unwrap_err().code(), Code::ExportNameTakenError);
+    assert_eq!(verdict.check().unwrap_err().code(), Code::TerminationProtected);
     assert_eq!(plan.questions(Timing::Ahead).regions.len(), 1);
     assert_eq!(plan.questions(Timing::BeforeHandshake), Questions::default());
 }
