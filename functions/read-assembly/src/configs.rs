@@ -74,7 +74,8 @@ impl Sources<'_> {
     }
 
     fn take_input(&self, stack: &SelectedStack, config: &mut StackConfig) {
-        let (input, key) = (self.input, stack.key());
+        let input = self.input;
+        let key = stack.key();
         config.existing = input.existing.of(stack.names());
         config.new_triggers.clone_from(&input.rollback_triggers);
         config.expiry = input.expiry().map(|expiry| (expiry, settings::now()));

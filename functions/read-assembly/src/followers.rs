@@ -29,7 +29,8 @@ pub(crate) async fn add(
     for region in view.all_extracts().await? {
         producers.add(region.iter(), &selection.stacks);
     }
-    let (mut seen, mut followers) = (last.clone(), Vec::new());
+    let mut seen = last.clone();
+    let mut followers = Vec::new();
     while !last.is_empty() {
         let next: Vec<RecordKey> =
             producers.consumers_of(&last).filter(|key| !seen.contains(key)).cloned().collect();

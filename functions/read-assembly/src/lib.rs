@@ -83,7 +83,9 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         dry_run: input.options.dry_run,
         ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
     });
-    let (mut members, mut adoption, mut rollback) = (Members::new(), Adoption::default(), None);
+    let mut members = Members::new();
+    let mut adoption = Adoption::default();
+    let mut rollback = None;
     let location;
     match input.source.clone() {
         AssemblySource::Upload(uploaded) => location = uploaded,
@@ -176,7 +178,8 @@ async fn lay_out(
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
     let mut task = task(invocation, &records, input, &adoption).await?;
     owners::check_owners(invocation, &selection, input).await?;
-    let (allowed_roles, rules) = (&invocation.settings.stack_roles, &invocation.settings.rules);
+    let allowed_roles = &invocation.settings.stack_roles;
+    let rules = &invocation.settings.rules;
     selection.notices.extend(lasting_stacks(input, &records, rules));
     let (upload, missing) = source.upload(&published).await?;
     if run.dry_run {

@@ -42,7 +42,9 @@ pub(crate) async fn read_stacks(
         let key = RecordKey::new(name.parse()?, region.clone());
         Ok::<_, Error>((read_stack(invocation, &key, &input.forget).await?, key))
     });
-    let (mut stacks, mut repeated, mut forgotten) = (BTreeMap::new(), Members::new(), Vec::new());
+    let mut stacks = BTreeMap::new();
+    let mut repeated = Members::new();
+    let mut forgotten = Vec::new();
     for (kept, key) in try_concurrently(UNLIMITED, read).await? {
         forgotten.extend(kept.forgotten);
         repeated.insert(key.clone(), kept.member);

@@ -110,7 +110,9 @@ pub(crate) async fn read_stacks(
     input.stacks.clear();
     warnings.extend(stacks.iter().flat_map(|(key, stack)| retained(key, stack, input)));
 
-    let (mut descriptions, mut repeated, mut newer) = (BTreeMap::new(), Members::new(), Vec::new());
+    let mut descriptions = BTreeMap::new();
+    let mut repeated = Members::new();
+    let mut newer = Vec::new();
     for (key, Returning { record, revision, .. }) in stacks {
         let Some(revision) = revision else {
             newer.push((key, record));

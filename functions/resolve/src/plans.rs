@@ -98,7 +98,8 @@ async fn plan_stacks<'c>(
 
 /// Plans a destroy, also of resources that are only in the journal of a run that died.
 pub(crate) async fn destroy<'c>(invocation: &Invocation, config: &'c RunConfig) -> Result<RunPlan<'c>> {
-    let (settings, keys) = (&invocation.settings, config.stacks());
+    let settings = &invocation.settings;
+    let keys = config.stacks();
     let has_names = config.run.dry_run
         || settings.rules.concern(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();

@@ -108,7 +108,8 @@ async fn judge_alone(
 }
 
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
-    let (documents, key) = (invocation.runs.documents(run), stack.key());
+    let documents = invocation.runs.documents(run);
+    let key = stack.key();
     let (config, prepared, found) = futures::try_join!(
         documents.read::<RunConfig>(),
         documents.read::<Prepared>(),

@@ -67,7 +67,8 @@ async fn start_destroy(
 ) -> Result<()> {
     let end = group.iter().filter_map(|key| ends.get(key)).max().copied().unwrap_or(now);
     let (name, input) = destroy_of(group, end, now);
-    let (region, account) = (&invocation.settings.region, &invocation.settings.account);
+    let region = &invocation.settings.region;
+    let account = &invocation.settings.account;
     let arn =
         format!("arn:{}:states:{region}:{account}:execution:cdkd-destroy:{name}", region.partition().name);
     invocation.aws.executions.start(region, &arn, &json!(input)).await

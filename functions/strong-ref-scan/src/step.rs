@@ -73,7 +73,8 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
 
 /// Refuses the clean-up while a stack holds a resource through an import.
 async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
-    let (documents, key) = (invocation.runs.documents(run), &plan.key);
+    let documents = invocation.runs.documents(run);
+    let key = &plan.key;
     if !plan.steps().any(|step| step.is_exposed) {
         return Ok(());
     }

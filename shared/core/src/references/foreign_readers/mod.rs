@@ -50,8 +50,10 @@ impl ReaderSearch {
     /// Returns `CannotAdopt` if an output of a nested stack is read, because that stack cannot stay.
     pub fn outputs_of(&self, key: &RecordKey, stack: &StackDescription) -> Result<ReadOutputs> {
         self.check_nested(key, stack)?;
-        let (mut certain, mut readers) = (BTreeSet::new(), BTreeSet::new());
-        let (mut doubtful, mut reasons) = (BTreeSet::new(), BTreeSet::new());
+        let mut certain = BTreeSet::new();
+        let mut readers = BTreeSet::new();
+        let mut doubtful = BTreeSet::new();
+        let mut reasons = BTreeSet::new();
         for name in &stack.outputs {
             for read in self.reads.iter().filter(|read| read.may_name(key, name)) {
                 if read.is_certain() {

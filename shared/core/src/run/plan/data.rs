@@ -82,7 +82,8 @@ impl RunPlan<'_> {
     }
 
     fn refusal(&self, loss: &Loss<'_>, flags: &str) -> Error {
-        let (key, step) = (loss.stack.key(), loss.step);
+        let key = loss.stack.key();
+        let step = loss.step;
         let name = loss.name();
         let is_destroy = loss.stack.deployment().is_none();
         let run = if is_destroy { "destroy" } else { "deploy" };

@@ -135,7 +135,8 @@ impl Judge<'_> {
 
     /// Returns what the steps of a stack have to know, apart from its exports.
     fn prepared(&self, stack: &StackPlan, deployment: &Deployment) -> PreparedStack {
-        let (plan, key) = (self.plan, stack.key());
+        let plan = self.plan;
+        let key = stack.key();
         let mut warnings = plan.moves.notes(key);
         if !deployment.stack.recreate.is_empty() {
             let consumers = plan.outside_dependents(key, &self.edges, &[EdgeKind::Import, EdgeKind::Read]);
@@ -162,7 +163,8 @@ impl Judge<'_> {
     }
 
     fn stacks_of_destroy(&mut self, task: &DestroyTask) {
-        let (plan, around) = (self.plan, self.around);
+        let plan = self.plan;
+        let around = self.around;
         let keys = plan.config.stacks();
         if !task.hand_over {
             let intents = plan.stacks.iter().filter_map(|stack| match &stack.work {
@@ -205,7 +207,8 @@ impl Judge<'_> {
 
     /// Checks the guards that concern only the stacks which change: the approval, the rules and the alarms.
     fn changes(&mut self) {
-        let (plan, guards) = (self.plan, &self.plan.guards);
+        let plan = self.plan;
+        let guards = &self.plan.guards;
         let views = plan.views(self.around);
         if let Some(reason) = approval::reason(&views, guards.approval) {
             let message = format!("the deploy needs an approval, because {reason}");
@@ -237,7 +240,8 @@ impl Judge<'_> {
 
     /// Checks the rule that some stacks change only by a saved plan. A dry run makes that plan, so it only says so.
     fn saved_plan(&mut self, changing: &[RecordKey]) {
-        let (plan, guards) = (self.plan, &self.plan.guards);
+        let plan = self.plan;
+        let guards = &self.plan.guards;
         if guards.approved.is_some() || guards.is_after_alarm {
             return;
         }

@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn nothing_expires_while_a_record_cannot_be_read() {
         let (own, record) = extract("A", Reads::default());
-        let (other, error) = (key("B"), Error::new(Code::InvalidState, "it is no JSON"));
+        let other = key("B");
+        let error = Error::new(Code::InvalidState, "it is no JSON");
         assert!(unused(&[own.clone()].into(), &[(&own, Ok(&record)), (&other, Err(&error))]).is_empty());
     }
 

@@ -197,7 +197,8 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
         owners.extend(moved.map(|(_, state)| ((region(at), fingerprint(state)), at)));
         exporters.extend(record.owned_names().into_iter().map(|name| ((region(at), name), at)));
     }
-    let (mut held, mut exported) = (Pairs::new(), Pairs::new());
+    let mut held = Pairs::new();
+    let mut exported = Pairs::new();
     for &(at, record) in records {
         for (pairs, values) in [(&mut held, holds::of(record)), (&mut exported, record.origins().clone())] {
             let resources = values.into_values().flatten().flat_map(|it| it.resources);

@@ -85,7 +85,8 @@ impl DestroyOutlook {
                     _ => continue,
                 };
                 let RecordKey { stack, region } = plan.key.clone();
-                let (logical_id, type_name) = (step.logical_id.clone(), step.type_name.clone());
+                let logical_id = step.logical_id.clone();
+                let type_name = step.type_name.clone();
                 list.push(Resource { stack, region, logical_id, type_name });
             }
         }

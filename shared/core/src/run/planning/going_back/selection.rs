@@ -204,7 +204,8 @@ mod tests {
     #[test]
     fn a_stack_that_was_created_anew_has_no_way_back() {
         let moment = Moment::before(&entry_key(1, Before::New));
-        let (own, later) = (entry_key(1, Before::New), entry_key(2, Before::New));
+        let own = entry_key(1, Before::New);
+        let later = entry_key(2, Before::New);
         assert_eq!(moment.revision(&key("Api"), &own, &of_stacks(&["Api"])).unwrap(), None);
         assert_eq!(moment.revision(&key("Web"), &later, &of_stacks(&["Api"])).unwrap(), None);
         assert!(moment.revision(&key("Api"), &later, &of_stacks(&["Api"])).is_err());
