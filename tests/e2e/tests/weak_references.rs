@@ -92,6 +92,26 @@ fn g13_a_plan_names_those_that_have_the_value_through_another_stack() {
 }
 
 #[test]
+fn g13_a_later_deploy_names_the_reader_behind_another_stack_that_still_has_the_old_resource() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let value = read("LeftStore", "Url", None);
+    let template = json!({ "Resources": { "P": setting(&value) }, "Outputs": { "Url": { "Value": value } } });
+    let relay = || Stack::new("LeftRelay", &template);
+    world.deploy([store("LeftStore", "one"), relay(), reader("LeftFront", "LeftRelay")]);
+
+    let failing =
+        json!({ "P": setting(&read("LeftRelay", "Url", None)), "Bad": setting(&json!("left-fails")) });
+    world.fail(PARAMETER, "CREATE", "left-fails");
+    let app = [store("LeftStore", "two"), relay(), Stack::with("LeftFront", &failing)];
+    world.try_deploy(app).refused("ProvisioningFailed");
+    assert!(is_served(&world, "LeftFront"));
+
+    let planned = world.deploy_with(store("LeftStore", "two"), json!({ "options": { "dryRun": true } }));
+    let reader = &world.result(&planned)["shown"][0]["readers"][0];
+    assert_eq!(json!([reader["stack"], reader["effect"]]), json!(["LeftFront", "loses"]));
+}
+
+#[test]
 fn g13_a_saved_plan_takes_nothing_from_a_reader_that_it_has_not_named() {
     let world = world();
     world.deploy(store("SavedStore", "one"));
@@ -143,19 +163,41 @@ fn g14_a_stack_does_not_expire_under_a_reader_or_a_dependent_stack() {
     );
 }
 
+/// Returns a handler that works only while the queue `one` of a [`store`] exists, as if it were in that stack.
+fn handler_in(world: &World, stack: &str) -> Handler {
+    let api = world.aws.api().clone();
+    let queue = format!("{stack}-one");
+    Handler::new(world, &format!("handler-{stack}"), move |event| {
+        std::thread::sleep(Duration::from_secs(1));
+        let found = api.json(cdkd_test_support::Json::Sqs, "GetQueueUrl", &json!({ "QueueName": queue }));
+        let status = if found.is_ok() { "SUCCESS" } else { "FAILED" };
+        Some(success(event, "one", &json!({ "Status": status, "Reason": "its stack is gone" })))
+    })
+}
+
+#[test]
+fn a_deploy_deletes_a_custom_resource_before_its_handler_two_stacks_away() {
+    let world = world();
+    let handler = handler_in(&world, "HopBase");
+    let app = |base: Stack, resources: Value| {
+        let user = Stack::with("HopUser", &resources);
+        [base, producer("HopMiddle", &[]).after(&["HopBase"]), user.after(&["HopMiddle"])]
+    };
+    let made = json!({ "Type": "Custom::Made", "Properties": { "ServiceToken": handler.token } });
+    world.deploy(app(store("HopBase", "one"), json!({ "Made": made })));
+
+    let without_queue = Stack::with("HopBase", &json!({ "P": setting(&json!("x")) }));
+    world.deploy(app(without_queue, json!({ "P": setting(&json!("x")) })));
+    assert_eq!(handler.take(), ["Create", "Delete one"]);
+    assert_eq!(world.queues("HopBase"), 0);
+}
+
 #[test]
 fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune_even_behind_one_that_stays() {
     for (name, is_pruned) in [("FirstDestroyed", false), ("FirstPruned", true)] {
         let world = world();
         let [stays, base, user] = ["Stays", "Base", "User"].map(|part| format!("{name}{part}"));
-        let (api, url) = (world.aws.api().clone(), format!("{base}-one"));
-        // Like a handler in the other stack, this one works only while that is there.
-        let handler = Handler::new(&world, name, move |event| {
-            std::thread::sleep(Duration::from_secs(1));
-            let found = api.json(cdkd_test_support::Json::Sqs, "GetQueueUrl", &json!({ "QueueName": url }));
-            let status = if found.is_ok() { "SUCCESS" } else { "FAILED" };
-            Some(success(event, "one", &json!({ "Status": status, "Reason": "its stack is gone" })))
-        });
+        let handler = handler_in(&world, &base);
         let made: Value = json!({ "Type": "Custom::Made", "Properties": { "ServiceToken": handler.token } });
         let dependent = Stack::with(&user, &json!({ "Made": made })).after(&[&stays]);
         let app = App::from([producer(&stays, &[]).after(&[&base]), store(&base, "one"), dependent]);
