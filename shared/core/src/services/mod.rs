@@ -368,8 +368,25 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
             code: "InternalFailure",
             message: "the service was called already, so Cloud Control cannot take over".to_owned(),
         },
-        Err(stop) => calls.stopped(stop),
+        Err(stop) => {
+            if task.operation == Operation::Create
+                && calls.made.is_none()
+                && has_unknown_maker(responses, &stop)
+            {
+                calls.made =
+                    schema::lookup(task.type_name).and_then(|it| schema::identifier(&it, task.desired));
+            }
+            calls.stopped(stop)
+        }
     }
+}
+
+/// Whether a create has found that its resource exists, and could not ask who has made it. The client may have repeated a request
+/// whose response was lost, so the failure has to name the resource (rule P2).
+fn has_unknown_maker(responses: &[ServiceResult], stop: &Stop) -> bool {
+    let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
+    matches!(stop, Stop::Refused(last) if !says_exists(last))
+        && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
 }
 
 /// Returns the properties that a resource has after a patch. cdkd patches whole properties only.
