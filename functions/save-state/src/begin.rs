@@ -430,6 +430,9 @@ async fn find(
     {
         regions.push(own.clone());
     }
+    if regions.is_empty() {
+        regions.extend(invocation.state.records().regions_with_journal(name).await?);
+    }
     if let Some(region) = asked {
         regions.retain(|known| known == region);
     }

@@ -225,6 +225,15 @@ impl Records<'_> {
             || !self.state.aws.store.list(&settings.state_bucket, &journal).await?.is_empty())
     }
 
+    /// Returns the regions in which stacks of a name have journals.
+    pub async fn regions_with_journal(self, name: &StackName) -> Result<BTreeSet<Region>> {
+        let settings = &self.state.settings;
+        let folder = format!("{}{name}/", RecordKey::journals(&settings.prefix));
+        let objects = self.state.aws.store.list(&settings.state_bucket, &folder).await?;
+        let region = |key: &str| key.strip_prefix(&folder)?.split('/').next()?.parse().ok();
+        Ok(objects.iter().filter_map(|object| region(&object.key)).collect())
+    }
+
     /// Reads the lock of a stack. Returns `None` if nobody holds it.
     pub async fn read_lock(self, key: &RecordKey) -> Result<Option<Lock>> {
         let place = key.lock(&self.state.settings.prefix);
