@@ -34,6 +34,7 @@ use cdkd_core::run::planning::role;
 use cdkd_core::run::planning::stack::PlannedStack;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::apply::{Done, is_raised};
+use cdkd_core::run::steps::begin::note_first_app;
 use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::resolve::PlanDocument;
@@ -163,7 +164,9 @@ async fn assume_role(
     if begins_destroy {
         records.record.set_being_destroyed(true);
     }
-    if role::note(records, role.as_ref(), &session.stack_id) || begins_destroy {
+    let app = config.deploy().and_then(|task| task.stack(key)).ok().and_then(|stack| stack.app.as_ref());
+    let has_new_app = note_first_app(records, app, &session.stack_id);
+    if role::note(records, role.as_ref(), &session.stack_id) || has_new_app || begins_destroy {
         records.save().await?;
     }
     Ok(acting)

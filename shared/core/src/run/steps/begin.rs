@@ -11,7 +11,7 @@ use crate::references::imports::Reads;
 use crate::run::document;
 use crate::schema;
 use crate::state::stack_records::StackRecords;
-use crate::state::{CURRENT_VERSION, DeletionPolicy, Deploy, Record};
+use crate::state::{AppMembership, CURRENT_VERSION, DeletionPolicy, Deploy, Record};
 
 /// The document `begun.json` of a stack, which describes its records as the run found them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +108,20 @@ pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     if records.stored("").is_none() && !records.record.is_empty() {
         note_deploy(&mut records.record, false, stack_id);
     }
+}
+
+/// Notes the app of a stack that was never deployed, so that a prune finds what a first deploy leaves behind. Returns whether the
+/// records have to be saved. Later deploys change the app when they publish.
+pub fn note_first_app(records: &mut StackRecords, app: Option<&AppMembership>, stack_id: &str) -> bool {
+    let is_stored = records.stored("").is_some();
+    let record = &mut records.record;
+    let is_new = record.deploy().map_or(!is_stored, |deploy| !deploy.deployed && deploy.revision.is_none());
+    if !is_new || app.is_none() || record.deploy().and_then(|deploy| deploy.app).as_ref() == app {
+        return false;
+    }
+    note_deploy(record, is_stored, stack_id);
+    record.set_deploy(&Deploy { app: app.cloned(), ..record.deploy().unwrap_or_default() });
+    true
 }
 
 /// Notes on the record that cdkd deploys the stack, unless the record says so already. `stored` says whether
