@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::assembly::Selection;
-use cdkd_core::input::moves::MoveResources;
+use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::moves::former::{is_needed, partners};
@@ -26,13 +26,14 @@ pub(crate) async fn add(
     invocation: &Invocation,
     selection: &mut Selection,
     records: &Records,
-    moves: &MoveResources,
+    input: &DeployInput,
     members: &mut Members,
 ) -> Result<InheritedParameters> {
     let mut sources = Vec::new();
+    let mut pruned = Vec::new();
     let mut inherited = InheritedParameters::new();
     for region in records.iter().map(|(key, _)| &key.region).collect::<BTreeSet<_>>() {
-        let mapping = Mapping::new(moves, &invocation.settings.account, region)?;
+        let mapping = Mapping::new(&input.moves, &invocation.settings.account, region)?;
         let here = || records.iter().filter(|(key, _)| key.region == *region);
         let mut pairs = mapping.sources(&here().map(|(key, _)| &key.stack).collect());
         for (key, record) in here() {
@@ -53,8 +54,12 @@ pub(crate) async fn add(
                 own.as_ref().is_some_and(|own| is_needed((&key.stack, &record), (it, own)))
             });
             if mapping.concerns(&key.stack, &record) || is_unfinished {
+                let app = record.deploy().and_then(|deploy| deploy.app).map(|app| app.name);
+                let is_pruned =
+                    input.prune && app == input.app_name && !mapping.concerns(&key.stack, &record);
+                let fate = if is_pruned { "destroyed" } else { "removed" };
                 selection.notices.push(format!(
-                    "stack `{}` is included: the app no longer has it, and it is removed once its resources have moved",
+                    "stack `{}` is included: the app no longer has it, and it is {fate} once its resources have moved",
                     key.stack
                 ));
                 for (new, _) in here().filter(|(it, own)| {
@@ -65,10 +70,12 @@ pub(crate) async fn add(
                         .or_default()
                         .extend(record.deploy().unwrap_or_default().parameters);
                 }
-                sources.push(LeavingStack { key, record, after: targets });
+                let list = if is_pruned { &mut pruned } else { &mut sources };
+                list.push(LeavingStack { key, record, after: targets });
             }
         }
     }
     leaving::add(invocation, selection, members, StackReason::MoveSource, sources)?;
+    leaving::add(invocation, selection, members, StackReason::Leaving, pruned)?;
     Ok(inherited)
 }

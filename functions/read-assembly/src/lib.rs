@@ -185,7 +185,7 @@ async fn lay_out(
     if run.dry_run {
         selection.warnings.extend(missing);
     }
-    let inherited = former::add(invocation, &mut selection, &records, &input.moves, &mut members).await?;
+    let inherited = former::add(invocation, &mut selection, &records, input, &mut members).await?;
     expanded.check_inherited(&selection, &inherited)?;
     if let Some(rollback) = rollback {
         task.guards.is_after_alarm = rollback.is_after_alarm;

@@ -12,31 +12,35 @@ use cdkd_core::run::planning::pruning::Pruning;
 use crate::leaving::{self, LeavingStack};
 use crate::members::Members;
 
-/// Says which stacks have left the app, and adds those that are pruned.
+/// Says which stacks have left the app, and adds those that are pruned or renamed.
 pub(crate) async fn add(
     invocation: &Invocation,
     selection: &mut Selection,
     input: &DeployInput,
     members: &mut Members,
 ) -> Result<()> {
-    let Some(name) = input.app_name.as_ref().filter(|_| input.prune || input.options.dry_run) else {
-        return Ok(());
-    };
+    let is_needed = input.prune || input.options.dry_run || input.moves.auto;
+    let Some(name) = input.app_name.as_ref().filter(|_| is_needed) else { return Ok(()) };
     let regions = View::new(invocation).all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let move_sources = members.keys().cloned().collect();
     let mut pruning = Pruning::new(name, input.prune, selection, &move_sources);
+    pruning.note_new_stacks(selection, &records);
     if input.moves.auto {
         pruning.keep_for_moves(selection, &records);
     }
     let mut notices = Vec::new();
     let mut pruned = Vec::new();
+    let mut renamed = Vec::new();
     for key in pruning.candidates(&records) {
         let Some(record) = invocation.state.records().tree(key, &[]).await?.merged() else { continue };
         let Some(decision) = pruning.decide(key, &record) else { continue };
         notices.push(decision.notice);
-        pruned.extend(decision.destroyed_after.map(|after| LeavingStack { key: key.clone(), record, after }));
+        let Some((reason, after)) = decision.joins else { continue };
+        let list = if reason == StackReason::Leaving { &mut pruned } else { &mut renamed };
+        list.push(LeavingStack { key: key.clone(), record, after });
     }
     selection.notices.extend(notices);
+    leaving::add(invocation, selection, members, StackReason::MoveSource, renamed)?;
     leaving::add(invocation, selection, members, StackReason::Leaving, pruned)
 }

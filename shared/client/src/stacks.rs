@@ -213,7 +213,9 @@ impl Client {
             let in_tree =
                 |logical_id: &str| (root.clone(), id(path_of(&root, &key).unwrap_or_default(), logical_id));
             on_record.extend(record.ids().map(in_tree));
-            replaced.extend(record.pending_states().map(|(logical_id, _)| in_tree(logical_id)));
+            // A resource that has moved to another stack only leaves the record.
+            let pending = record.pending_states().filter(|(_, state)| state.destination().is_none());
+            replaced.extend(pending.map(|(logical_id, _)| in_tree(logical_id)));
             unwanted.extend(record.deploy().unwrap_or_default().left_over.iter().map(|it| in_tree(it)));
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })

@@ -119,3 +119,58 @@ fn p33_a_second_rename_after_a_failed_one_makes_no_empty_twin() {
     }
     check();
 }
+
+#[test]
+fn a_stack_whose_first_deploy_has_failed_is_pruned() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    world.fail(PARAMETER, "CREATE", "first-fails");
+    let mut bad = setting(&json!("first-fails"));
+    bad["DependsOn"] = json!("Jobs");
+    let failing = Stack::with("NeverDeployed", &json!({ "Jobs": queue(), "Bad": bad }));
+    let input = json!({ "appName": "never", "options": { "rollback": false } });
+    world.deploy_with(failing, input).refused("ProvisioningFailed");
+    assert_eq!(world.queues("NeverDeployed"), 1);
+
+    let other = Stack::with("NeverOther", &json!({ "It": setting(&json!("stays")) }));
+    let run = world.deploy_with(other, json!({ "appName": "never", "prune": true }));
+    assert_eq!(run.outcomes(), ["NeverOther deployed", "NeverDeployed destroyed"]);
+    assert_eq!(world.queues("NeverDeployed"), 0);
+}
+
+#[test]
+fn p33_a_renamed_stack_moves_without_a_prune_unless_something_would_be_left() {
+    let world = world();
+    let auto = || json!({ "appName": "unpruned", "moveResources": "auto" });
+    world.deploy_with(Stack::with("UnprunedOld", &json!({ "Jobs": queue() })), auto()).output();
+    let jobs = world.physical_id("UnprunedOld", "Jobs");
+    let check = fill(&world, &jobs);
+
+    let changed = resource(QUEUE, &json!({ "VisibilityTimeout": 44 }));
+    world.deploy_with(Stack::with("UnprunedNew", &json!({ "Jobs": changed })), auto()).refused("CannotMove");
+    let run = world.deploy_with(Stack::with("UnprunedNew", &json!({ "Jobs": queue() })), auto());
+    assert_eq!(run.outcomes(), ["UnprunedNew deployed", "UnprunedOld destroyed"]);
+    assert_eq!(world.queues("UnprunedNew"), 0);
+    check();
+}
+
+#[test]
+fn p33_a_prune_finishes_a_failed_rename_that_drops_a_resource() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let rename = |name: &str, resources: Value| {
+        world.deploy_with(
+            Stack::with(name, &resources),
+            json!({ "appName": "dropping", "prune": true, "moveResources": "auto" }),
+        )
+    };
+    rename("DroppingOld", json!({ "Jobs": queue(), "Seed": setting(&json!("dropping-old")) })).output();
+    let jobs = world.physical_id("DroppingOld", "Jobs");
+    let check = fill(&world, &jobs);
+    world.fail(PARAMETER, "CREATE", "dropping-new");
+    rename("DroppingNew", json!({ "Jobs": queue(), "Seed": setting(&json!("dropping-new")) }))
+        .refused("ProvisioningFailed");
+
+    let run = rename("DroppingNew", json!({ "Jobs": queue() }));
+    assert_eq!(run.outcomes(), ["DroppingNew deployed", "DroppingOld destroyed"]);
+    assert_eq!(world.parameters("DroppingOld"), [""; 0]);
+    check();
+}

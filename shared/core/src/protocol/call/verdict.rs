@@ -213,6 +213,9 @@ pub(crate) fn failed_call(
             "give the role `cdkd-exec` the permission (parameter `ExecPolicies` of the installation)"
         }
         "InvalidRequest" | "ValidationException" => "correct the property that the message names",
+        "HandlerNotAsked" if operation == Operation::Delete => {
+            "deploy the handler again, or leave the resource behind with `cdkdctl destroy STACK --retain ID`"
+        }
         "HandlerFailed" | "HandlerSilent" | "HandlerNotAsked" => {
             "this error comes from the handler of the custom resource; see its log for details"
         }

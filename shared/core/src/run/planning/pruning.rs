@@ -2,10 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::assembly::Selection;
+use serde_json::Value;
+
+use crate::assembly::{SelectedStack, Selection};
 use crate::name::RecordKey;
 use crate::references::edges::Extract;
+use crate::resource_types::holds_data;
+use crate::run::plan::StackReason;
 use crate::state::Record;
+use crate::state::tree::parts;
 
 /// The stacks that an app with a name has now, and those of them that a run deploys.
 pub struct Pruning<'p> {
@@ -19,14 +24,18 @@ pub struct Pruning<'p> {
     move_sources: &'p BTreeSet<RecordKey>,
     /// The stacks outside of the run that may be the new names of others, each with its stage.
     successors: Vec<(&'p RecordKey, &'p str)>,
+    /// Whether equal resources move.
+    has_auto_moves: bool,
+    /// The stacks of the run that have no record yet.
+    new: Vec<&'p SelectedStack>,
 }
 
 /// What becomes of a stack that has left the app.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Decision {
     pub notice: String,
-    /// If it is destroyed, the stacks that have to be deployed before.
-    pub destroyed_after: Option<BTreeSet<RecordKey>>,
+    /// If it joins the run, why, and the stacks that have to be deployed before.
+    pub joins: Option<(StackReason, BTreeSet<RecordKey>)>,
 }
 
 impl<'p> Pruning<'p> {
@@ -38,7 +47,22 @@ impl<'p> Pruning<'p> {
     ) -> Self {
         let stacks = selection.stacks.iter().map(|stack| (stack.key(), stack.stage.as_str()));
         let deployed = stacks.filter(|(key, _)| !move_sources.contains(key)).collect();
-        Self { name, is_asked_for, app: &selection.app, deployed, move_sources, successors: Vec::new() }
+        Self {
+            name,
+            is_asked_for,
+            app: &selection.app,
+            deployed,
+            move_sources,
+            successors: Vec::new(),
+            has_auto_moves: false,
+            new: Vec::new(),
+        }
+    }
+
+    /// Notes which stacks of the run are new, and so may be the new names of others.
+    pub fn note_new_stacks(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
+        let known: BTreeSet<&RecordKey> = records.iter().map(|(key, _)| *key).collect();
+        self.new = selection.stacks.iter().filter(|stack| !known.contains(&stack.key())).collect();
     }
 
     /// Keeps the stacks whose resources `auto` could move to a new stack, if only that were selected.
@@ -47,6 +71,7 @@ impl<'p> Pruning<'p> {
         let known: BTreeSet<&RecordKey> = known.collect();
         let new = selection.unselected.iter().filter(|(key, _)| !known.contains(key));
         self.successors = new.map(|(key, stage)| (key, stage.as_str())).collect();
+        self.has_auto_moves = true;
     }
 
     /// Returns the stacks that seem to have left. Their records have the last word.
@@ -68,8 +93,14 @@ impl<'p> Pruning<'p> {
             |(new, stage): &&(&RecordKey, &str)| *stage == app.stage && new.region == key.region;
         let successor = self.successors.iter().find(may_succeed);
         let is_destroyed = self.is_asked_for && !of_stage.is_empty() && successor.is_none();
+        let mut new = self.new.iter().filter(|new| new.stage == app.stage && new.region == key.region);
+        let renamed = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);
+        let mut reason = is_destroyed.then_some(StackReason::Leaving);
         let outcome = if is_destroyed {
             "it is destroyed".to_owned()
+        } else if let Some(new) = renamed.filter(|_| self.has_auto_moves && successor.is_none()) {
+            reason = Some(StackReason::MoveSource);
+            format!("it is removed once its resources have moved to `{new}`")
         } else if let Some((new, _)) = successor {
             format!(
                 "it stays, because its resources may belong to the new stack {new}, which is not selected"
@@ -79,14 +110,26 @@ impl<'p> Pruning<'p> {
                 "it stays, because no stack of its stage is deployed; `cdkdctl destroy {}` destroys it",
                 key.stack
             )
+        } else if let Some(new) = renamed {
+            format!("if it has become `{new}`, only `--moves auto` in this deploy keeps its resources")
         } else {
             "`--prune` destroys it".to_owned()
         };
         Some(Decision {
             notice: format!("the app `{}` no longer has {key}: {outcome}", self.name),
-            destroyed_after: is_destroyed.then_some(of_stage),
+            joins: reason.map(|reason| (reason, of_stage)),
         })
     }
+}
+
+/// Whether a template seems to be that of a stack under a new name. The logical ids of CDK do not depend on that name, so it has one of
+/// the resources with data, or most of the others.
+fn is_renamed(record: &Record, template: &[u8]) -> bool {
+    let template: Value = serde_json::from_slice(template).unwrap_or_default();
+    let own: Vec<_> = record.resources().filter(|(id, _)| parts(id).0.is_empty()).collect();
+    let kept: Vec<_> =
+        own.iter().filter(|(id, state)| template["Resources"][id]["Type"] == state.resource_type()).collect();
+    kept.iter().any(|(_, state)| holds_data(state.resource_type())) || 2 * kept.len() > own.len()
 }
 
 #[cfg(test)]
@@ -94,7 +137,7 @@ mod tests {
     use super::*;
     use crate::references::edges::tests::key;
     use crate::references::extract::RecordReferences;
-    use crate::state::{AppMembership, Deploy};
+    use crate::state::{AppMembership, Deploy, ResourceState};
 
     fn record(app: &str, stage: &str) -> Record {
         let mut record = Record::new(&key("Any"));
@@ -113,6 +156,8 @@ mod tests {
             deployed,
             move_sources: &[key("Renamed")].into(),
             successors: Vec::new(),
+            has_auto_moves: false,
+            new: Vec::new(),
         });
     }
 
@@ -136,22 +181,38 @@ mod tests {
             pruning.deployed.push((key("Dev-Api"), "Dev"));
             pruning.keep_for_moves(&selection, &[]);
             let decision = pruning.decide(&key("Old"), &record("shop", "Dev")).unwrap();
-            assert_eq!(decision.destroyed_after.is_none(), stays);
+            assert_eq!(decision.joins.is_none(), stays);
         }
+    }
+
+    #[test]
+    fn a_renamed_stack_is_told_by_its_logical_ids() {
+        let mut record = record("shop", "Dev");
+        let resources =
+            [("Jobs", "AWS::SQS::Queue"), ("Role", "AWS::IAM::Role"), ("Other", "AWS::IAM::Role")];
+        for (id, type_name) in resources {
+            record.put_resource(id, ResourceState::new(type_name, id));
+        }
+        let with = |kept: &[(&str, &str)]| {
+            let resources: Value =
+                kept.iter().map(|(id, it)| (*id, serde_json::json!({"Type": it}))).collect();
+            is_renamed(&record, serde_json::json!({"Resources": resources}).to_string().as_bytes())
+        };
+        assert!(with(&resources[..1]) && with(&resources[1..]));
+        assert!(!with(&resources[2..]) && !with(&[("Jobs", "AWS::SNS::Topic")]));
     }
 
     #[test]
     fn a_stack_is_pruned_after_its_stage_if_that_is_deployed() {
         with_pruning(true, |pruning| {
-            let after =
-                |app, stage| pruning.decide(&key("Old"), &record(app, stage)).map(|it| it.destroyed_after);
-            assert_eq!(after("shop", "Dev"), Some(Some([key("Dev-Api")].into())));
+            let after = |app, stage| pruning.decide(&key("Old"), &record(app, stage)).map(|it| it.joins);
+            assert_eq!(after("shop", "Dev"), Some(Some((StackReason::Leaving, [key("Dev-Api")].into()))));
             assert_eq!(after("shop", "Prod"), Some(None));
             assert_eq!(after("other", "Dev"), None);
         });
         with_pruning(false, |pruning| {
             let decision = pruning.decide(&key("Old"), &record("shop", "Dev")).unwrap();
-            assert!(decision.destroyed_after.is_none() && decision.notice.ends_with("`--prune` destroys it"));
+            assert!(decision.joins.is_none() && decision.notice.ends_with("`--prune` destroys it"));
         });
     }
 }

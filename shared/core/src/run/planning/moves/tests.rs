@@ -312,7 +312,7 @@ fn p33_a_former_stack_loses_only_what_the_mapping_gives_up() {
     assert_eq!(rename(json!({"Work": queue(1)}), whole()), "Old.Jobs New.Work");
     assert_eq!(rename(deployed.clone(), json!({"Old.Jobs": "New.Jobs"})), both);
     for (wanted, resources, why) in [
-        (json!({"Jobs": queue(1)}), json!({"Old.Jobs": "New.Jobs"}), "does not list `News`"),
+        (json!({"Jobs": queue(1)}), json!({"Old.Jobs": "New.Jobs"}), "no move takes `News`"),
         (json!({"News": topic("old")}), whole(), "--allow-data-loss Old.Jobs"),
         (json!({"Other": topic("other")}), whole(), "takes over none of"),
     ] {
