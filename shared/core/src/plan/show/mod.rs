@@ -24,7 +24,7 @@ pub use differences::{Difference, differences};
 pub use markdown::{failure_as_markdown, markdown};
 pub use names::{KnownResources, name_imports};
 pub use page::page;
-pub use secrets::{Plaintexts, mask_secrets};
+pub use secrets::{Plaintexts, mask_restored_secrets, mask_secrets};
 pub(crate) use secrets::{mask_steps, mask_values};
 pub use stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Place, Reader, ReaderEffect, ResourceView,

@@ -8,6 +8,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 
 use super::pieces::{Pieces, has_secret};
+use crate::schema;
 use crate::value::{MASK, same};
 
 /// A shorter text, such as `1` or `dev`, is masked only where it has become a secret. Elsewhere it is most likely something else.
@@ -93,6 +94,21 @@ impl EarlierSecrets {
         if comparison.has_new_secret {
             for value in comparison.removed {
                 self.here.extend(possible_secrets(&value));
+            }
+        }
+    }
+
+    /// Adds the removed properties that are secrets by their names, such as a password that AWS is to generate from now on.
+    pub fn add_removed(&mut self, before: &Value, after: &Value) {
+        for (name, value) in
+            before.as_object().into_iter().flatten().filter(|(name, _)| after.get(name).is_none())
+        {
+            let mut masked = value.clone();
+            schema::mask_secrets(name, &mut masked);
+            if value.is_string() && masked != *value {
+                for text in possible_secrets(value) {
+                    self.add(text);
+                }
             }
         }
     }

@@ -16,7 +16,7 @@ pub(super) use self::pieces::has_secret;
 use super::differences::Difference;
 use super::stack_view::StackView;
 use crate::plan::rights::RightChange;
-use crate::plan::{Operation, Plan, Step};
+use crate::plan::{Operation, Phase, Plan, Step};
 use crate::state::ResourceState;
 
 /// The settings of a stack that have values of the app.
@@ -28,13 +28,37 @@ const STRUCTURE: [&str; 5] =
 /// Masks in the views of a run each earlier value that is a secret now in any of them. Call it after
 /// [`name_imports`](super::name_imports), which may show that an import is a secret.
 pub fn mask_secrets(views: &mut [StackView]) {
-    let mut plaintexts = Plaintexts::default();
+    let mut plaintexts = of_moved_outputs(views);
     for view in &mut *views {
         plaintexts.extend(&std::mem::take(&mut view.plaintexts));
     }
     for view in views {
         mask_everywhere(view, &plaintexts);
     }
+}
+
+/// Lets [`mask_secrets`] mask the plain texts that a rollback puts back in the place of secrets. They are the values of these.
+pub fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
+    for step in &plan.applies {
+        let Some(state) = &step.before else { continue };
+        let mut found = EarlierSecrets::default();
+        found.compare(&step.desired, state.properties());
+        view.plaintexts.extend(&found.everywhere);
+    }
+}
+
+/// Returns the values of the outputs that leave one stack, and that are secrets under the same name in another.
+fn of_moved_outputs(views: &[StackView]) -> Plaintexts {
+    let outputs = || views.iter().flat_map(StackView::published);
+    let mut found = EarlierSecrets::default();
+    for new in outputs().filter(|output| output.before.is_none()) {
+        let Some(after) = new.after.as_ref().filter(|value| contains_secret(value)) else { continue };
+        let gone = outputs().filter(|output| output.name == new.name && output.after.is_none());
+        for before in gone.filter_map(|output| output.before.as_ref()) {
+            found.compare(before, after);
+        }
+    }
+    found.everywhere
 }
 
 /// Masks in the values of a stack's outputs what its steps make a secret.
@@ -119,6 +143,9 @@ fn of_step(step: &Step) -> EarlierSecrets {
     let mut found = EarlierSecrets::default();
     if let Some(state) = &step.before {
         found.compare(state.properties(), &step.desired);
+        if step.phase == Phase::Apply {
+            found.add_removed(state.properties(), &step.desired);
+        }
         // The record also has what a failed update has tried to set.
         for (name, attempted) in state.attempted() {
             found.compare(attempted, &step.desired[name]);

@@ -64,6 +64,25 @@ fn only_what_becomes_a_secret_is_masked() {
 }
 
 #[test]
+fn a_password_that_leaves_the_template_is_masked() {
+    let plan = update(
+        json!({ "SecretString": PASSWORD, "Note": "old note" }),
+        &json!({ "GenerateSecretString": {} }),
+    );
+    let shown = everything(&[view(&plan, &Around::default())]);
+    assert!(!shown.contains(PASSWORD) && shown.contains("oldnote"), "{shown}");
+}
+
+#[test]
+fn the_plain_text_that_a_rollback_puts_back_is_masked() {
+    let plan = update(json!({ "Value": REFERENCE }), &json!({ "Value": PASSWORD }));
+    let mut views = [view(&plan, &Around::default())];
+    mask_restored_secrets(&mut views[0], &plan);
+    mask_secrets(&mut views);
+    assert!(!everything(&views).contains(PASSWORD));
+}
+
+#[test]
 fn a_text_that_had_its_secret_already_is_shown() {
     let other = "{{resolve:ssm-secure:/db}}";
     for (before, after) in [
