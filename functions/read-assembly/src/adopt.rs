@@ -9,7 +9,7 @@ use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::references::foreign_readers::ReaderSearch;
+use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
 use cdkd_core::references::proxy;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackTreeIds;
@@ -74,6 +74,9 @@ pub(crate) async fn read_stacks(
                 adoption.warnings.extend(proxy_warning(&key, &in_use));
                 adoption.warnings.extend(read.warnings);
                 let kept_outputs = Vec::from_iter(&in_use | &read.names);
+                if let Some(name) = kept_outputs.iter().find(|name| may_have_secret(&stack, name)) {
+                    return Err(secret_in_use(&key.to_string(), name));
+                }
                 let last_update = stack.last_update;
                 adoption.stacks.insert(
                     key.clone(),

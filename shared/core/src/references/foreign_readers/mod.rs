@@ -12,6 +12,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 pub use reads::{ForeignRead, ForeignStack};
+pub use secrets::may_have_secret;
 
 use super::proxy::HOW_TO_END;
 use super::{abridged, quoted};
@@ -44,7 +45,7 @@ impl ReaderSearch {
     }
 
     /// Returns the outputs of a stack that are read, or may be. An output that is certainly read counts even if it has a secret,
-    /// so that the plan refuses the adoption.
+    /// so that the adoption is refused.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if an output of a nested stack is read, because that stack cannot stay.

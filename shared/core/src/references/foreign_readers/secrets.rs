@@ -1,14 +1,19 @@
 //! Tells from the templates of a stack of CloudFormation whether an output may contain a secret.
 //!
-//! This only decides which outputs an adoption keeps in doubt. The plan knows better, and refuses a secret that is missed here.
+//! The plan of an adoption does not know the attributes yet, so only the template shows that one of them repeats a secret.
 
 use serde_json::Value;
 
 use crate::assembly::description::StackDescription;
 
-pub(super) fn may_have_secret(stack: &StackDescription, output: &str) -> bool {
+pub fn may_have_secret(stack: &StackDescription, output: &str) -> bool {
     let scope = Scope { stack, secret_parameters: stack.hidden_parameters.clone() };
     scope.output(output)
+}
+
+/// CloudFormation reads only parameters without secrets through `{{resolve:ssm:…}}`.
+fn has_secret(text: &str) -> bool {
+    text.split("{{resolve:").skip(1).any(|reference| !reference.starts_with("ssm:"))
 }
 
 struct Scope<'s> {
@@ -25,7 +30,7 @@ impl Scope<'_> {
         match expression {
             Value::String(text) => {
                 let mut variables = text.split("${").skip(1).filter_map(|piece| piece.split_once('}'));
-                text.contains("{{resolve:") || variables.any(|(name, _)| self.variable(name))
+                has_secret(text) || variables.any(|(name, _)| self.variable(name))
             }
             Value::Array(items) => items.iter().any(|item| self.expression(item)),
             Value::Object(members) => {
@@ -46,8 +51,7 @@ impl Scope<'_> {
     fn variable(&self, name: &str) -> bool {
         let Some((logical_id, attribute)) = name.split_once('.') else {
             let value = self.stack.parameters.get(name).and_then(Value::as_str).unwrap_or_default();
-            return self.secret_parameters.iter().any(|secret| secret == name)
-                || value.contains("{{resolve:");
+            return self.secret_parameters.iter().any(|secret| secret == name) || has_secret(value);
         };
         let properties = &self.stack.template["Resources"][logical_id]["Properties"];
         match self.stack.nested.get(logical_id).zip(attribute.strip_prefix("Outputs.")) {

@@ -131,6 +131,7 @@ fn s11_a_secret_is_found_behind_attributes_and_nested_stacks() {
         (json!("{{resolve:ssm-secure:/p}}"), true),
         (json!({"Fn::GetAtt": ["Setting", "Value"]}), true),
         (json!({"Fn::Sub": "${Child.Outputs.Echo}"}), true),
+        (json!("{{resolve:ssm:/p}}"), false),
         (json!({"Ref": "Setting"}), false),
         (json!({"Fn::GetAtt": "Setting.Type"}), false),
         (json!({"Fn::GetAtt": ["Child", "Outputs.Size"]}), false),
