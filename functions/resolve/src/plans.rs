@@ -9,16 +9,12 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::digest_of_records;
-use cdkd_core::run::plan::parameters::WrittenParameters;
-use cdkd_core::run::plan::{FoundStack, Guards, Paths, RunPlan, RunPlanner, mark_recreated};
+use cdkd_core::run::plan::{Foresight, FoundStack, Paths, RunPlan, RunPlanner, mark_recreated};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::run::{Run, StackRef};
-use cdkd_core::{Error, Kind, Result};
+use cdkd_core::{Error, Result};
 
 use crate::{each, moves, read, retire};
-
-/// Through how many stacks a plan follows values that these hand on in SSM parameters.
-const LONGEST_CHAIN: usize = 4;
 
 /// Plans a deploy. Its records are read without locks if `run` is a dry run.
 pub(crate) async fn deploy<'c>(
@@ -28,36 +24,22 @@ pub(crate) async fn deploy<'c>(
     config: &'c RunConfig,
     stacks: &[StackRef],
 ) -> Result<RunPlan<'c>> {
-    let with = async |written: &WrittenParameters| {
-        let read = |stack| {
-            let key = StackRef::key(stack);
-            let lookups = config.early_lookups(&key);
-            written.apply(&key, &lookups);
-            read::stack(invocation, run, stack, config, lookups)
-        };
-        let unplanned = Error::collect(each(stacks, read).await)?;
-        Box::pin(plan_stacks(invocation, view, run, config, unplanned)).await
-    };
-    let mut written = WrittenParameters::default();
-    let mut plan = Box::pin(with(&written)).await?;
-    // Without a guard, each stack does what the values of its turn ask for.
-    if !config.run.dry_run && config.deploy()?.guards == Guards::default() {
-        return Ok(plan);
-    }
-    for _ in 0..LONGEST_CHAIN {
-        let found = WrittenParameters::of(&plan);
-        if found == written {
-            break;
+    let mut foresight = Foresight::default();
+    let mut round = 1;
+    loop {
+        let planned: Vec<&StackRef> =
+            stacks.iter().filter(|stack| !foresight.leaves_out(&stack.key())).collect();
+        let read = each(&planned, |stack| {
+            read::stack(invocation, run, stack, config, foresight.lookups(config, &stack.key()))
+        });
+        let unplanned = Error::collect(read.await)?;
+        let mut plan = Box::pin(plan_stacks(invocation, view, run, config, unplanned)).await?;
+        // Each round settles at least the next stack in the order of the run.
+        if !foresight.learn(&mut plan) || round > stacks.len() {
+            return Ok(plan);
         }
-        written = found;
-        match Box::pin(with(&written)).await {
-            Ok(closer) => plan = closer,
-            Err(error) if error.kind() == Kind::Retryable => return Err(error),
-            // A condition cannot depend on an unknown value. The stack is checked again when its turn comes.
-            Err(_) => break,
-        }
+        round += 1;
     }
-    Ok(plan)
 }
 
 async fn plan_stacks<'c>(

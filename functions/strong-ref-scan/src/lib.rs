@@ -16,6 +16,7 @@ use cdkd_core::references::picture::{self, Format};
 use cdkd_core::references::proxy;
 use cdkd_core::references::readers;
 use cdkd_core::references::scan::{Intent, refuse, together};
+use cdkd_core::run::plan::warning_of_proxy_readers;
 use cdkd_core::run::planning::intent::destroy_intent;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::extract;
@@ -84,10 +85,18 @@ async fn scan(producer: &RecordKey, exports: Option<&[String]>, invocation: &Inv
     }
     let mut warnings = unknown(producer, exports, &records);
     warnings.extend(found.warning(producer));
-    let mut response = json!({ "consumers": [], "warnings": warnings });
+    let whole = root.as_ref().filter(|_| exports.is_none());
+    warnings.extend(whole.and_then(|root| warning_of_proxy_readers(producer, root)));
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let readers = readers::of(producer, &records);
+    for reader in readers.iter().filter(|reader| exports.is_none() && reader.new_owner.is_some()) {
+        warnings.push(format!(
+            "{} has read the output `{}` of {}, which names a resource that has moved to {producer}",
+            reader.key, reader.output, reader.source
+        ));
+    }
+    let mut response = json!({ "consumers": [], "warnings": warnings });
     if exports.is_none() && !readers.is_empty() {
         response["readers"] = json!(readers);
     }

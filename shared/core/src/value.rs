@@ -93,6 +93,8 @@ pub enum Reason {
     /// The value is a dynamic reference to `ssm`. Whether it is a secret depends on the type of the SSM
     /// parameter, which has to be looked up (rule S3).
     Parameter { token: String },
+    /// The value is that of an SSM parameter which an earlier stack of the run may still write.
+    Unwritten { name: String },
     /// Another reason, in words that can follow "it is", such as "known after the deploy".
     Other(String),
 }
@@ -108,6 +110,7 @@ impl fmt::Display for Reason {
                 write!(f, "may change with `{logical_id}.{attribute}`")
             }
             Reason::Parameter { token } => write!(f, "known after `{token}` is read"),
+            Reason::Unwritten { name } => write!(f, "known after the parameter `{name}` of SSM is written"),
             Reason::Other(text) => f.write_str(text),
         }
     }
@@ -562,6 +565,7 @@ fn reason_to_document(reason: &Reason) -> Value {
             json!({ "mayChange": logical_id, "attribute": attribute })
         }
         Reason::Parameter { token } => json!({ "parameter": token }),
+        Reason::Unwritten { name } => json!({ "unwritten": name }),
         Reason::Other(text) => json!({ "other": text }),
     }
 }
@@ -574,6 +578,8 @@ fn reason_from_document(value: &Value) -> Option<Reason> {
         Some(Reason::MayChange { logical_id: logical_id.to_owned(), attribute: attribute? })
     } else if let Some(token) = value["parameter"].as_str() {
         Some(Reason::Parameter { token: token.to_owned() })
+    } else if let Some(name) = value["unwritten"].as_str() {
+        Some(Reason::Unwritten { name: name.to_owned() })
     } else {
         value["other"].as_str().map(|text| Reason::Other(text.to_owned()))
     }

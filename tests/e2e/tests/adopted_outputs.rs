@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{QUEUE, Run, Stack, read, setting, world};
+use cdkd_e2e::{PARAMETER, QUEUE, Run, Stack, read, setting, world};
 use cdkd_fault_proxy::Rule;
-use cdkd_test_support::{Api, Query, REGION};
+use cdkd_test_support::{Api, Json, Query, REGION};
 use serde_json::{Value, json};
 
 use crate::adopt::{adopt, status};
+use crate::followers::lives;
 use crate::proxy_stacks::{delete, in_cloudformation};
 
 const FAR: &str = "eu-west-1";
@@ -65,6 +66,17 @@ fn e43_an_output_that_cloudformation_reads_stays_current_in_a_proxy_stack() {
     assert_eq!(outputs(api, "ReadNet"), ["Far"]);
     assert_eq!(status(api, "ReadNear"), None);
 
+    let scan = api.invoke("cdkd-strong-ref-scan", &json!({ "stack": "ReadNet", "region": REGION })).unwrap();
+    assert!(scan["warnings"].to_string().contains("may read these outputs"), "{scan}");
+    let dry_run = json!({ "options": { "dryRun": true } });
+    let replacing = world.deploy_with(Stack::new("ReadNet", &template("read-two", &all)), dry_run);
+    let destroying = world.run("cdkd-destroy", &json!({ "stacks": ["ReadNet"], "dryRun": true }));
+    for planned in [replacing, destroying] {
+        let readers = world.result(&planned)["shown"][0]["readers"].clone();
+        let is_named = |reader: &Value| reader["inCloudFormation"] == true && reader["output"] == "Far";
+        assert!(readers.as_array().unwrap().iter().any(is_named), "{readers}");
+    }
+
     let replaced = world.deploy(Stack::new("ReadNet", &template("read-two", &all)));
     warns(&replaced, &["output `Far`", "`Q`, which is replaced"]);
     assert_eq!(deploy_reader(&far, "ReadLater", "ReadNet", "Far"), "read-two");
@@ -96,4 +108,45 @@ fn e43_an_adoption_that_cannot_search_all_regions_keeps_the_outputs_without_secr
     let removed = world.deploy(Stack::new("DoubtNet", &template("doubt-one", &[])));
     warns(&removed, &["output `Name`", "is removed"]);
     assert_eq!(status(api, "DoubtNet"), None);
+}
+
+#[test]
+fn s11_an_attribute_that_repeats_a_secret_is_not_copied_into_a_proxy_stack() {
+    let world = world();
+    let api = world.aws.api();
+    api.json(
+        Json::SecretsManager,
+        "CreateSecret",
+        &json!({ "Name": "repeated", "SecretString": "hunter2-twice" }),
+    )
+    .unwrap();
+    let template = json!({
+        "Resources": { "P": setting(&json!("{{resolve:secretsmanager:repeated}}")) },
+        "Outputs": { "Value": { "Value": { "Fn::GetAtt": ["P", "Value"] } } },
+    });
+    in_cloudformation(api, "Repeating", Stack::new("Repeating", &template));
+    deploy_reader(api, "RepeatingReader", "Repeating", "Value");
+    adopt(&world, &["Repeating"]).refused("CannotAdopt");
+    assert_eq!(status(api, "Repeating").unwrap(), "CREATE_COMPLETE");
+}
+
+#[test]
+fn g13_a_reader_is_known_when_its_producer_is_adopted_after_it() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let api = world.aws.api();
+    let store = |queue: &str| Stack::new("LateNet", &template(queue, &["Name"]));
+    let mut resources = json!({ "P": setting(&read("LateNet", "Name", None)) });
+    in_cloudformation(api, "LateNet", store("late-one"));
+    world.deploy(Stack::with("LateReader", &resources));
+    adopt(&world, &["LateNet"]).output();
+
+    let planned = world.deploy_with(store("late-two"), json!({ "options": { "dryRun": true } }));
+    assert_eq!(world.result(&planned)["shown"][0]["readers"][0]["stack"], "LateReader");
+    resources["Bad"] = setting(&json!("late-fails"));
+    world.fail(PARAMETER, "CREATE", "late-fails");
+    world
+        .try_deploy([store("late-two"), Stack::with("LateReader", &resources)])
+        .refused("ProvisioningFailed");
+    assert_eq!(world.held("LateReader"), "late-one");
+    assert!(lives(&world, "late-one"));
 }

@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Gate, PARAMETER, Stack, World, producer, setting, world};
+use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, producer, read, setting, world};
 use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
 use crate::adopt::{deploy_with_cloudformation, status};
+use crate::followers::lives;
 use crate::lifecycle::resources::{resource, trust};
 
 /// Returns a stack that has an IAM user while the SSM parameter `/switch` is `on`.
@@ -63,6 +64,67 @@ fn p34_a_parameter_that_changes_during_the_run_creates_nothing_that_was_not_revi
     let outcome = api.wait(&execution).unwrap();
     assert_eq!(outcome.error.as_deref(), Some("PlanOutdated"), "{outcome}");
     assert!(!has_user());
+}
+
+#[test]
+fn a_condition_may_use_a_parameter_that_the_same_run_creates() {
+    let world = World::start(Options::default());
+    let api = world.aws.api();
+    let has_user = || api.query(Query::Iam, "GetUser", &[("UserName", "switched")]).is_ok();
+    let app = |writer: Stack| App::from([writer, switched().after(&["Switch"])]);
+    let plan = |app: &App| {
+        world.run("cdkd-deploy", &json!({ "assembly": world.upload(app), "options": { "dryRun": true } }))
+    };
+    let deploy_plan = |app: &App| {
+        let planned = plan(app);
+        let shown = world.result(&planned)["shown"].to_string();
+        world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).output();
+        shown
+    };
+    deploy_plan(&app(switch("on", "one")));
+    assert!(has_user());
+
+    // Only the deploy tells the id of a new resource.
+    let unknown =
+        resource(PARAMETER, &json!({ "Name": "/switch", "Type": "String", "Value": { "Ref": "New" } }));
+    let shown = deploy_plan(&app(Stack::with(
+        "Switch",
+        &json!({ "It": unknown, "New": { "Type": "AWS::SNS::Topic" } }),
+    )));
+    assert!(shown.contains("a condition uses the SSM parameter `/switch`"), "{shown}");
+    assert!(!has_user());
+
+    let without = app(Stack::with("Switch", &json!({ "Other": setting(&json!("one")) })));
+    assert_eq!(plan(&without).output()["refusals"][0]["code"], "ParameterNotFound");
+    world.try_deploy(without).refused("ParameterNotFound");
+    api.json(Json::Ssm, "GetParameter", &json!({ "Name": "/switch" })).unwrap();
+}
+
+#[test]
+fn p34_the_plan_of_a_destroy_serves_no_later_stack_and_no_other_readers() {
+    let world = World::start(Options::default().parameter("SavedPlanStacks", "Prod"));
+    let deploy = || {
+        let queue = resource(QUEUE, &json!({ "QueueName": "destroy-bound" }));
+        let template =
+            json!({ "Resources": { "Q": queue }, "Outputs": { "Url": { "Value": { "Ref": "Q" } } } });
+        let planned =
+            world.deploy_with(Stack::new("Prod", &template), json!({ "options": { "dryRun": true } }));
+        world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).output();
+    };
+    let plan = || {
+        world.run("cdkd-destroy", &json!({ "stacks": ["Prod"], "dryRun": true })).output()["planId"].clone()
+    };
+    let destroy = |id: &Value| world.run("cdkd-destroy", &json!({ "stacks": ["Prod"], "planId": id }));
+    deploy();
+    let without_reader = plan();
+    world.deploy(Stack::with("Late", &json!({ "P": setting(&read("Prod", "Url", None)) })));
+    destroy(&without_reader).refused("PlanOutdated");
+
+    let with_reader = plan();
+    destroy(&with_reader).output();
+    deploy();
+    destroy(&with_reader).refused("PlanOutdated");
+    assert!(lives(&world, "destroy-bound"));
 }
 
 #[test]

@@ -96,13 +96,17 @@ fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue
 
     let warnings = world.deploy(handwritten(2)).output()["warnings"].to_string();
     assert!(warnings.contains("`Release` keeps an earlier state of `Fn`"), "{warnings}");
+    let dry_run = json!({ "options": { "onExportChange": "follow", "dryRun": true } });
+    let planned = world.deploy_with(queue("Pinned", "pinned-three"), dry_run);
+    assert_eq!(planned.output()["refusals"][0]["code"], "StackHasActiveImportsError");
     let held = follow(&world, queue("Pinned", "pinned-three")).refused("StackHasActiveImportsError");
-    says(&held, &["PinnedUser"]);
+    says(&held, &["`Release` of PinnedUser"]);
+    assert!(!lives(&world, "pinned-three"));
     assert_eq!(live(&world, "pinned"), "1 pinned-two");
     assert!(lives(&world, "pinned-two"));
 
-    world.deploy_with(handwritten(2), json!({ "recreate": ["Release"] })).output();
-    follow(&world, queue("Pinned", "pinned-three")).output();
+    let anew = json!({ "options": { "onExportChange": "follow" }, "recreate": ["PinnedUser.Release"] });
+    world.deploy_with(queue("Pinned", "pinned-three"), anew).output();
     assert_eq!(live(&world, "pinned"), "2 pinned-three");
     assert!(!lives(&world, "pinned-two"));
 

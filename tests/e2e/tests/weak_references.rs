@@ -47,6 +47,33 @@ fn g13_a_replaced_resource_stays_until_its_reader_in_the_run_has_the_new_one() {
 }
 
 #[test]
+fn g13_a_reader_keeps_a_resource_that_has_moved_to_another_stack() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let store = |name: &str, queue: &str| {
+        let resource = json!({ "Type": QUEUE, "Properties": { "QueueName": queue } });
+        Stack::new(
+            name,
+            &json!({ "Resources": { "Q": resource }, "Outputs": { "Url": { "Value": { "Ref": "Q" } } } }),
+        )
+    };
+    world.deploy([store("MovedOld", "moved-one"), reader("MovedFront", "MovedOld")]);
+    let rename = json!({ "moveResources": { "resources": { "MovedOld": "MovedNew" } } });
+    world.deploy_with(store("MovedNew", "moved-one"), rename).output();
+
+    let planned = world.deploy_with(store("MovedNew", "moved-two"), json!({ "options": { "dryRun": true } }));
+    assert_eq!(world.result(&planned)["shown"][0]["readers"][0]["stack"], "MovedFront");
+
+    let front =
+        json!({ "P": setting(&read("MovedNew", "Url", None)), "Bad": setting(&json!("moved-fails")) });
+    let app = || [store("MovedNew", "moved-two"), Stack::with("MovedFront", &front)];
+    world.fail(PARAMETER, "CREATE", "moved-fails");
+    world.try_deploy(app()).refused("ProvisioningFailed");
+    assert!(is_served(&world, "MovedFront"));
+    world.deploy(app());
+    assert!(is_served(&world, "MovedFront") && world.queues("moved-one") == 0);
+}
+
+#[test]
 fn g13_readers_outside_of_the_run_are_named_and_follow_when_asked() {
     let world = world();
     world.deploy(store("NamedStore", "one"));

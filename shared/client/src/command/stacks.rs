@@ -155,11 +155,12 @@ impl OfStack {
             terminal.print(&format!("{:#}", imports.chain(reads).collect::<Value>()));
             return Ok(());
         }
-        for warning in warnings {
+        for warning in &warnings {
             terminal.note(&format!("{}: {warning}", terminal.paint(Color::Yellow, "warning")));
         }
         if consumers.is_empty() && readers.is_empty() {
-            terminal.print(&format!("no stack imports from {key} or reads its outputs"));
+            let subject = if warnings.is_empty() { "no stack" } else { "no other stack" };
+            terminal.print(&format!("{subject} imports from {key} or reads its outputs"));
             return Ok(());
         }
         let resources = client.resources(&key).await.unwrap_or_default();

@@ -33,8 +33,8 @@ impl Pin {
             Self::Moving => "it moves to another stack in this deploy",
         };
         format!(
-            "`{snapshot}` keeps an earlier state of `{source}`, because {reason}; it holds the values that it has imported, so \
-             their resources cannot be deleted; `--recreate {snapshot}` makes it anew"
+            "`{snapshot}` keeps an earlier state of `{source}`, because {reason}; the resources of other stacks whose values it has \
+             cannot be deleted; `--recreate {snapshot}` makes it anew"
         )
     }
 }

@@ -6,6 +6,7 @@ use super::identity::names;
 use super::{Operation, Step};
 use crate::digest::Digest;
 use crate::resource_types::{Snapshot, snapshot};
+use crate::schedule::reachable;
 use crate::schema::same;
 use crate::state::{Record, ResourceState};
 
@@ -93,12 +94,17 @@ impl<'c> Capture<'c> {
         self.facts.sources.contains(&state.resource_type()) && self.facts.parent.is_some_and(has_parent)
     }
 
-    fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, &'r ResourceState)> {
+    /// Returns the resources of a record that are captured.
+    pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, &'r ResourceState)> {
+        let further = |id: &&str| {
+            let part = record.view(id).filter(|state| self.facts.has_indirect_parts && self.is_part(state));
+            part.into_iter().flat_map(ResourceState::dependency_ids).collect()
+        };
+        let needs = reachable(self.needs.iter().map(String::as_str), further);
         let candidates =
             record.resources().filter(|(_, state)| self.facts.sources.contains(&state.resource_type()));
         let is_source = |(id, state): &(&str, &ResourceState)| {
-            names(&self.properties, state.physical_id())
-                || self.needs.iter().any(|need| need == id) && self.is_part(state)
+            names(&self.properties, state.physical_id()) || needs.contains(id) && self.is_part(state)
         };
         candidates.filter(is_source).collect()
     }

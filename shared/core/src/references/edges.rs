@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::export_state::lock_of;
 use super::extract::RecordReferences;
 use super::imports::Reads;
+use super::readers::{Reader, of_moved_resources};
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 
@@ -74,7 +75,13 @@ impl FromIterator<Edge> for Edges {
 
 impl Edges {
     pub fn on_record(records: &[Extract<'_>]) -> Self {
-        readable(records).flat_map(|(key, reads)| Edge::of(key, reads)).collect()
+        let edge = |reader: Reader<'_>| Edge {
+            kind: EdgeKind::Read,
+            consumer: lock_of(reader.key),
+            producer: reader.producer(),
+        };
+        let after_moves = of_moved_resources(records).into_iter().map(edge);
+        readable(records).flat_map(|(key, reads)| Edge::of(key, reads)).chain(after_moves).collect()
     }
 
     /// Returns the edges that lead to a stack.

@@ -15,7 +15,7 @@ use super::imports::Reads;
 use super::index::Index;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
-use crate::state::{Deploy, Provenances, Record, RetiredExports};
+use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
 
 /// The version of [`RecordReferences::of`]. Increase it whenever an earlier extract of a record would let a run take
 /// away more than a new one.
@@ -70,6 +70,9 @@ pub struct RecordReferences {
     /// Those of the exports that are retired.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
+    /// The outputs of other stacks that have named its resources before these moved here.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_outputs: ReadValues,
     /// Whether CloudFormation may have a proxy stack of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_proxy: bool,
@@ -101,7 +104,14 @@ impl RecordReferences {
         let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
         let as_text = |(name, digest): (String, Value)| Some((name, digest.as_str()?.to_owned()));
         let others = record.owned_names().into_iter().filter(|name| !known(name)).collect();
+        let mut former_outputs = ReadValues::new();
+        let states =
+            record.resources().chain(record.pending_states()).filter(|(_, it)| it.destination().is_none());
+        for (id, digests) in states.flat_map(|(_, state)| state.former_outputs()) {
+            former_outputs.entry(id).or_default().extend(digests);
+        }
         Self {
+            former_outputs,
             says_imports: record.says_imports(),
             says_exports: record.says_exports(),
             reads: Reads::of(record),

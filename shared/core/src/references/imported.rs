@@ -12,7 +12,7 @@ use super::imports::Reads;
 use super::resolve::FoundValue;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
-use crate::state::{CfnImport, Dependency, Import, Provenance, Record};
+use crate::state::{CfnImport, CfnOutputRead, Dependency, Import, Provenance, Record};
 use crate::template::{self, Doubt, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
 
@@ -131,29 +131,34 @@ impl Imported {
     }
 
     /// Returns what the record of one stack of a tree has to list. `read` is what its template reads. Outputs
-    /// of another account than `account`, and those from CloudFormation, are not recorded (rule G7).
+    /// of another account than `account` are not recorded (rule G7).
     pub fn of(&self, read: &template::Reads, account: &str) -> Reads {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let held = |(name, places): (&String, &Vec<TemplateLocation>)| {
             Some((name.clone(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
         };
-        let mut outputs = BTreeMap::new();
-        for (output, found) in &self.outputs {
-            if read.outputs.contains_key(output) && output.abroad(account).is_none() {
-                let entry = crate::state::OutputRead {
-                    source_stack: output.source.stack.to_string(),
-                    source_region: output.source.region.to_string(),
-                    output_name: output.output.clone(),
-                };
-                outputs.insert(entry, digest(&found.value));
-            }
-        }
+        let entry = |output: &OutputRead| {
+            let counts = read.outputs.contains_key(output) && output.abroad(account).is_none();
+            counts.then(|| crate::state::OutputRead {
+                source_stack: output.source.stack.to_string(),
+                source_region: output.source.region.to_string(),
+                output_name: output.output.clone(),
+            })
+        };
+        let own_values = self.outputs.iter().map(|(output, found)| (output, digest(&found.value)));
+        let foreign_values =
+            self.foreign_outputs.iter().map(|(output, value)| (output, digest(&value.as_str().into())));
+        let outputs: BTreeMap<_, _> = own_values
+            .chain(foreign_values)
+            .filter_map(|(output, value)| Some((entry(output)?, value)))
+            .collect();
         Reads {
             holds: read.exports.iter().filter_map(held).collect(),
             imports: exports.map(|(name, found)| found.import(name)).collect(),
             read_values: outputs.iter().map(|(read, value)| (read.id(), [value.clone()].into())).collect(),
             output_reads: outputs.into_keys().collect(),
+            cfn_output_reads: self.foreign_outputs.keys().filter_map(entry).map(CfnOutputRead).collect(),
             depends_on: BTreeSet::new(),
             cfn_imports: foreign
                 .map(|(name, one)| CfnImport {

@@ -1,4 +1,4 @@
-//! Decides what a record lists under `imports`, `outputReads`, `cfnImports` and `dependsOn`. No other code does.
+//! Decides what a record lists under `imports`, `outputReads`, `cfnImports`, `cfnOutputReads` and `dependsOn`. No other code does.
 //!
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (rule E5).
@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use super::{holds, read_values};
 use crate::error::Result;
-use crate::state::{CfnImport, Dependency, Entry, Import, OutputRead, Provenances, ReadValues, Record};
+use crate::state::{
+    CfnImport, CfnOutputRead, Dependency, Entry, Import, OutputRead, Provenances, ReadValues, Record,
+};
 
 /// What a stack reads from other stacks.
 #[serde_with::apply(BTreeSet => #[serde(skip_serializing_if = "BTreeSet::is_empty")])]
@@ -19,6 +21,8 @@ use crate::state::{CfnImport, Dependency, Entry, Import, OutputRead, Provenances
 pub struct Reads {
     pub imports: BTreeSet<Import>,
     pub output_reads: BTreeSet<OutputRead>,
+    /// Those of them whose values have come from CloudFormation.
+    pub cfn_output_reads: BTreeSet<CfnOutputRead>,
     pub cfn_imports: BTreeSet<CfnImport>,
     /// The imported values, as far as they are known.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -35,15 +39,24 @@ impl Reads {
     /// # Errors
     /// Returns `InvalidState` for an element that does not have the documented form.
     pub fn of(record: &Record) -> Result<Self> {
+        let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
+        let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
+            record.reads().unwrap_or_default().into_iter().collect();
+        cfn_output_reads.retain(|read| output_reads.insert(read.0.clone()));
         Ok(Self {
             imports: record.reads()?.into_iter().collect(),
-            output_reads: record.reads()?.into_iter().collect(),
+            output_reads,
+            cfn_output_reads,
             cfn_imports: record.reads()?.into_iter().collect(),
             holds: holds::of(record),
             read_values: read_values::of(record),
             // This list protects nothing, so an entry that cannot be read makes no scan fail.
             depends_on: record.reads().unwrap_or_default().into_iter().collect(),
         })
+    }
+
+    pub fn is_from_cloudformation(&self, read: &OutputRead) -> bool {
+        self.cfn_output_reads.iter().any(|foreign| foreign.0 == *read)
     }
 }
 
@@ -85,6 +98,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::Undone { found: Some(found) } => {
             restore::<Import>(record, found);
             restore::<OutputRead>(record, found);
+            restore::<CfnOutputRead>(record, found);
             restore::<CfnImport>(record, found);
             restore::<Dependency>(record, found);
             record.set_holds(found.holds());
@@ -96,7 +110,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::RolledBack if Reads::of(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge(record, &now.imports, true);
-            merge(record, &now.output_reads, true);
+            merge_output_reads(record, now, true);
             merge(record, &now.cfn_imports, true);
             merge(record, &now.depends_on, true);
             holds::set(record, now.holds.clone());
@@ -117,7 +131,7 @@ fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>,
     let held = holds::with(record, now, leftovers);
     let values = read_values::with(record, now, leftovers.is_some());
     merge(record, &now.imports, replace);
-    merge(record, &now.output_reads, replace);
+    merge_output_reads(record, now, replace);
     merge(record, &now.cfn_imports, replace);
     merge(record, &now.depends_on, replace);
     holds::set(record, held);
@@ -138,8 +152,14 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<String>) {
     merge(record, &(&kept.imports | &now.imports), true);
     merge(record, &(&kept.cfn_imports | &now.cfn_imports), true);
     // The record does not say which resources have read an output.
-    merge(record, &now.output_reads, false);
+    merge_output_reads(record, now, false);
     holds::set(record, held);
+}
+
+fn merge_output_reads(record: &mut Record, now: &Reads, replace: bool) {
+    let own = now.output_reads.iter().filter(|read| !now.is_from_cloudformation(read));
+    merge(record, &own.cloned().collect(), replace);
+    merge(record, &now.cfn_output_reads, replace);
 }
 
 /// Adds `now` to a list, or replaces the list by it. Known entries keep their place and the fields that this

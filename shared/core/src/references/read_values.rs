@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::extract::digest;
 use super::imports::Reads;
-use crate::state::{CURRENT_VERSION, OutputRead, ReadValues, Record};
+use crate::state::{CURRENT_VERSION, CfnOutputRead, OutputRead, ReadValues, Record};
 
 /// Stands for a value that was read by a release or a tool that does not note values.
 const UNKNOWN: &str = "unknown";
@@ -36,6 +36,13 @@ impl Reads {
             Match::Same
         }
     }
+
+    /// Whether the stack may have got one of these values by a read.
+    pub fn may_have(&self, read: &OutputRead, values: &ReadValues) -> bool {
+        let id = read.id();
+        let Some(digests) = values.get(&id) else { return false };
+        self.read_values.get(&id).is_none_or(|held| held.contains(UNKNOWN) || !held.is_disjoint(digests))
+    }
 }
 
 pub(super) fn of(record: &Record) -> ReadValues {
@@ -48,7 +55,7 @@ pub(super) fn of(record: &Record) -> ReadValues {
 pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
     let mut before = of(record);
     let mut after = now.read_values.clone();
-    for read in record.reads::<OutputRead>().unwrap_or_default() {
+    for read in listed(record) {
         let values = after.entry(read.id()).or_default();
         if !is_applied {
             values.extend(before.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into()));
@@ -59,10 +66,14 @@ pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues
 
 /// Stores the values, after the reads are on record.
 pub(super) fn set(record: &mut Record, mut values: ReadValues) {
-    let reads = record.reads::<OutputRead>().unwrap_or_default();
-    let listed: BTreeSet<String> = reads.iter().map(OutputRead::id).collect();
-    values.retain(|id, _| listed.contains(id));
+    let ids: BTreeSet<String> = listed(record).iter().map(OutputRead::id).collect();
+    values.retain(|id, _| ids.contains(id));
     record.set_read_values(values);
+}
+
+fn listed(record: &Record) -> BTreeSet<OutputRead> {
+    let foreign = record.reads::<CfnOutputRead>().unwrap_or_default().into_iter().map(|read| read.0);
+    record.reads::<OutputRead>().unwrap_or_default().into_iter().chain(foreign).collect()
 }
 
 #[cfg(test)]

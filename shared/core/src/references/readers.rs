@@ -13,8 +13,8 @@ use super::imports::Reads;
 use super::read_values::Match;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::state::OutputRead;
 use crate::state::lock::Lock;
+use crate::state::{OutputRead, ReadValues};
 
 /// How many stacks a message names.
 const NAMED: usize = 20;
@@ -31,6 +31,9 @@ pub struct Reader<'r> {
     /// The record that has the output. It may be that of a nested stack.
     #[serde(skip)]
     pub source: RecordKey,
+    /// The stack to which a resource has moved that the value names. The reader then counts as one of that stack.
+    #[serde(skip)]
+    pub new_owner: Option<RecordKey>,
     #[serde(skip)]
     read: &'r OutputRead,
     #[serde(skip)]
@@ -42,9 +45,19 @@ impl<'r> Reader<'r> {
     pub fn all_of(key: &'r RecordKey, reads: &'r Reads) -> impl Iterator<Item = Self> {
         reads.output_reads.iter().filter_map(move |read| {
             let source = RecordKey::parse(&read.source_stack, &read.source_region).ok()?;
-            let reader = Self { key, output: &read.output_name, source, read, reads };
+            let reader = Self { key, output: &read.output_name, source, new_owner: None, read, reads };
             (lock_of(&reader.source) != lock_of(key)).then_some(reader)
         })
+    }
+
+    /// Returns the stack as whose reader it counts.
+    pub fn producer(&self) -> RecordKey {
+        self.new_owner.clone().unwrap_or_else(|| lock_of(&self.source))
+    }
+
+    /// Whether it may have one of these values.
+    pub fn may_have(&self, values: &ReadValues) -> bool {
+        self.reads.may_have(self.read, values)
     }
 
     /// Compares the values that the reader has with a value of the output, or with its absence.
@@ -63,9 +76,24 @@ pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
     readable(records).flat_map(|(key, reads)| Reader::all_of(key, reads))
 }
 
-/// Returns the readers of a stack and of its nested stacks.
+/// Returns the reads whose values name resources that have moved to other stacks since, each with its new owner.
+pub fn of_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
+    let mut found = Vec::new();
+    for (key, record) in records {
+        let Some(record) = record.ok().filter(|record| !record.former_outputs.is_empty()) else { continue };
+        let owner = lock_of(key);
+        let is_of_others =
+            |reader: &Reader<'_>| lock_of(reader.key) != owner && lock_of(&reader.source) != owner;
+        let readers =
+            all(records).filter(|reader| is_of_others(reader) && reader.may_have(&record.former_outputs));
+        found.extend(readers.map(|reader| Reader { new_owner: Some(owner.clone()), ..reader }));
+    }
+    found
+}
+
+/// Returns the readers of a stack, of its nested stacks and of the resources that have moved to it.
 pub fn of<'r>(producer: &RecordKey, records: &[Extract<'r>]) -> Vec<Reader<'r>> {
-    all(records).filter(|reader| lock_of(&reader.source) == *producer).collect()
+    all(records).chain(of_moved_resources(records)).filter(|reader| reader.producer() == *producer).collect()
 }
 
 /// Fails if a record cannot be read, because it may be that of a reader.
@@ -131,7 +159,8 @@ impl<'r> Downstream<'r> {
     }
 
     fn readers(&self) -> impl Iterator<Item = Reader<'r>> {
-        all(self.records).filter(|reader| self.has(EdgeKind::Read, reader.key, &reader.source))
+        let readers = all(self.records).chain(of_moved_resources(self.records));
+        readers.filter(|reader| self.has(EdgeKind::Read, reader.key, &reader.producer()))
     }
 
     /// Returns the records whose outputs [`Self::check`] needs.

@@ -13,12 +13,14 @@ pub struct Snapshot {
     pub ignored: &'static [&'static str],
     /// If a snapshot captures a resource with all of its parts, the property in which it and the parts name that resource.
     pub parent: Option<&'static str>,
+    /// Whether a part counts on which the snapshot depends only through other parts.
+    pub has_indirect_parts: bool,
     /// The property of a source that has its code.
     pub code: Option<&'static str>,
 }
 
 const fn always_new(type_name: &'static str) -> Snapshot {
-    Snapshot { type_name, sources: &[], ignored: &[], parent: None, code: None }
+    Snapshot { type_name, sources: &[], ignored: &[], parent: None, has_indirect_parts: false, code: None }
 }
 
 pub(super) const SNAPSHOTS: &[Snapshot] = &[
@@ -33,6 +35,23 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         ],
         ignored: &["BodyS3Location.Bucket", "Description", "Tags"],
         parent: Some("RestApiId"),
+        has_indirect_parts: false,
+        code: None,
+    },
+    Snapshot {
+        type_name: "AWS::ApiGatewayV2::Deployment",
+        sources: &[
+            "AWS::ApiGatewayV2::Api",
+            "AWS::ApiGatewayV2::Authorizer",
+            "AWS::ApiGatewayV2::Integration",
+            "AWS::ApiGatewayV2::IntegrationResponse",
+            "AWS::ApiGatewayV2::Route",
+            "AWS::ApiGatewayV2::RouteResponse",
+        ],
+        ignored: &["BodyS3Location.Bucket", "Description", "Tags"],
+        parent: Some("ApiId"),
+        // It depends on routes, which name their integrations and authorizers.
+        has_indirect_parts: true,
         code: None,
     },
     Snapshot {
@@ -41,6 +60,7 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         // The same code in another bucket is no change, and the others are settings of the function as a whole.
         ignored: &["Code.S3Bucket", "CodeSigningConfigArn", "ReservedConcurrentExecutions", "Tags"],
         parent: None,
+        has_indirect_parts: false,
         code: Some("Code"),
     },
     Snapshot {
@@ -48,9 +68,9 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         sources: &["AWS::StepFunctions::StateMachine"],
         ignored: &["DefinitionS3Location.Bucket", "Tags"],
         parent: None,
+        has_indirect_parts: false,
         code: None,
     },
-    always_new("AWS::ApiGatewayV2::Deployment"),
     always_new("AWS::Bedrock::AutomatedReasoningPolicyVersion"),
     always_new("AWS::Bedrock::FlowVersion"),
     always_new("AWS::Bedrock::GuardrailVersion"),

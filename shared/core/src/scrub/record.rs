@@ -214,7 +214,7 @@ impl Work<'_> {
                 value.clone()
             }
             // These lists inform only, so a name in them may be masked. That of a stack cannot, so its entry goes.
-            ("outputReads" | "cfnImports", Value::Array(reads)) => {
+            ("outputReads" | "cfnOutputReads" | "cfnImports", Value::Array(reads)) => {
                 let read = |read: &Value| {
                     if this.cleaner.drops_name(read["sourceStack"].as_str().unwrap_or_default()) {
                         return None;

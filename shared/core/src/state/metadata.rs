@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::ReadValues;
 use super::field::{Field, List, Object, Verbatim, present};
 use super::moves::{Arrival, Departure};
 use crate::name::StackName;
@@ -69,6 +70,8 @@ pub(crate) struct OwnMetadata {
     pub arrival: Field<Verbatim<Arrival>>,
     /// The last other stack to which the resource has belonged.
     pub former_stack: Field<StackName>,
+    /// The outputs of its former stacks that have named the resource, in the form of `readValues`. Their readers have its name.
+    pub former_outputs: Field<Verbatim<ReadValues>>,
     #[serde(flatten)]
     unknown: Object,
 }

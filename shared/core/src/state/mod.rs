@@ -27,7 +27,8 @@ pub use policy::DeletionPolicy;
 pub use provenance::{Provenance, Provenances};
 pub use record::{AppMembership, Attempt, CURRENT_VERSION, Deploy, PendingDelete, Record};
 pub use references::{
-    CfnImport, Dependency, Entry, Import, OutputRead, ProxySettings, ReadValues, RetiredExports,
+    CfnImport, CfnOutputRead, Dependency, Entry, Import, OutputRead, ProxySettings, ReadValues,
+    RetiredExports,
 };
 pub use resource_state::{ProvisionedBy, ResourceState, is_same};
 

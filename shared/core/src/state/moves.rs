@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::ReadValues;
 use super::field::Field;
 use super::policy::DeletionPolicy;
 use super::{PendingDelete, Record, ResourceState};
@@ -56,6 +57,19 @@ impl ResourceState {
 
     pub fn former_stack(&self) -> Option<StackName> {
         self.own().former_stack.get().cloned()
+    }
+
+    /// Returns the outputs of other stacks that have named the resource while it was theirs, each with the digests of its values.
+    pub fn former_outputs(&self) -> ReadValues {
+        self.own().former_outputs.cloned().unwrap_or_default()
+    }
+
+    pub fn add_former_outputs(&mut self, outputs: ReadValues) {
+        let mut all = self.former_outputs();
+        for (id, digests) in outputs {
+            all.entry(id).or_default().extend(digests);
+        }
+        self.change_own(|own| own.former_outputs.set((!all.is_empty()).then(|| all.into())));
     }
 
     fn set_arrival(&mut self, arrival: Option<Arrival>) {

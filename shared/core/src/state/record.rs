@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::field::{Field, List, Object, Verbatim, convert, or_default};
 use super::provenance::Provenances;
-use super::references::{CfnImport, Import, OutputRead, ProxySettings, RetiredExports};
+use super::references::{CfnImport, CfnOutputRead, Import, OutputRead, ProxySettings, RetiredExports};
 use super::references::{Dependency, ReadValues};
 use super::resource_state::ResourceState;
 use crate::digest::Digest;
@@ -74,7 +74,9 @@ pub struct Record {
     pub(super) exposed: List<String>,
     /// By export, where the imported values come from that the resources may have.
     pub(super) holds: Field<Verbatim<Provenances>>,
-    /// For each of `outputReads`, by `Stack/region/Output`, the digests of the values that resources of the stack may have.
+    /// The outputs that were read from stacks of CloudFormation. They count as `outputReads` once cdkd has adopted those stacks.
+    pub(super) cfn_output_reads: List<Verbatim<CfnOutputRead>>,
+    /// For each of `outputReads` and `cfnOutputReads`, by `Stack/region/Output`, the digests of the values that resources of the stack may have.
     pub(super) read_values: Field<Verbatim<ReadValues>>,
     /// The stacks on which the app makes this one depend, and from which it reads nothing. Only the record of a root has them.
     pub(super) depends_on: List<Verbatim<Dependency>>,
@@ -159,7 +161,7 @@ pub struct Deploy {
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
     #[serde(rename = "dissolving")]
     pub is_dissolving: bool,
-    /// The app to which the stack belongs, as its revision says.
+    /// The app to which the stack belongs, as its revision says. Until it has one, this is the app of its first deploy.
     pub app: Option<AppMembership>,
     /// The alarms that deploys of the stack watch.
     pub rollback_triggers: Option<RollbackTriggers>,
@@ -218,6 +220,7 @@ impl Record {
             exposed: Field::Absent,
             holds: Field::Absent,
             read_values: Field::Absent,
+            cfn_output_reads: Field::Absent,
             depends_on: Field::Absent,
             proxy_stack: Field::Absent,
             proxy_outputs: Field::Absent,

@@ -69,6 +69,11 @@ impl OutputRead {
     }
 }
 
+/// An output that was read from a stack of CloudFormation. The read counts as any other once cdkd has adopted that stack.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct CfnOutputRead(pub OutputRead);
+
 /// The digests of the values that a stack may have got from outputs, by the [ids](OutputRead::id) of its reads.
 pub type ReadValues = BTreeMap<String, BTreeSet<String>>;
 
@@ -149,6 +154,18 @@ impl Entry for OutputRead {
 
     fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>> {
         &mut record.output_reads
+    }
+}
+
+impl Entry for CfnOutputRead {
+    const FIELD: &'static str = "cfnOutputReads";
+
+    fn list(record: &Record) -> &List<Verbatim<Self>> {
+        &record.cfn_output_reads
+    }
+
+    fn list_mut(record: &mut Record) -> &mut List<Verbatim<Self>> {
+        &mut record.cfn_output_reads
     }
 }
 

@@ -73,6 +73,7 @@ impl StackRecords {
             record.holds.set(None);
             record.read_values.set(None);
             record.depends_on.set(None);
+            record.cfn_output_reads.set(None);
             if let Some(deploy) = record.deploy() {
                 record.set_deploy(&Deploy {
                     revision: None,

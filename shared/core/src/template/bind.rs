@@ -75,7 +75,11 @@ impl BoundParameters {
             if !template.uses_parameter(parameter) {
                 continue;
             }
-            let value = match lookups.get(Lookup::Parameter(name.clone())) {
+            let lookup = Lookup::Parameter(name.clone());
+            let value = match lookups.get(lookup.clone()) {
+                None if lookups.is_missing(&lookup) => {
+                    Node::Unknown(Reason::Unwritten { name: name.clone() })
+                }
                 None => {
                     Node::Unknown(Reason::Other(format!("known after the parameter `{name}` of SSM is read")))
                 }

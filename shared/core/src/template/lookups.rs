@@ -60,8 +60,7 @@ impl Lookups {
     /// Returns the result if it is known, and otherwise remembers the lookup.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
         let known = self.known.borrow().get(&lookup).cloned();
-        let is_missing = || self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(&lookup));
-        if known.is_none() && !is_missing() {
+        if known.is_none() && !self.is_missing(&lookup) {
             self.asked.borrow_mut().insert(lookup);
         }
         known
@@ -69,8 +68,12 @@ impl Lookups {
 
     /// Whether a lookup has a result, or is known to have none.
     pub fn has(&self, lookup: &Lookup) -> bool {
-        self.known.borrow().contains_key(lookup)
-            || self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(lookup))
+        self.known.borrow().contains_key(lookup) || self.is_missing(lookup)
+    }
+
+    /// Whether a lookup will have a result only after earlier stacks are deployed.
+    pub fn is_missing(&self, lookup: &Lookup) -> bool {
+        self.missing.as_ref().is_some_and(|missing| missing.borrow().contains(lookup))
     }
 
     /// Notes that an SSM parameter does not exist. Returns false if it has to.

@@ -105,18 +105,17 @@ impl Template {
 
     /// Whether the template refers to a parameter outside of the section `Rules`.
     pub fn uses_parameter(&self, parameter: &str) -> bool {
-        // Any string may be a name or the argument of an `Fn::Sub`. A string that only looks like one causes
-        // a lookup that is not needed, which does no harm.
-        let mentions = |text: &str| {
-            text == parameter
-                || text.contains("${") && sub::parts(text).contains(&sub::SubPart::Variable(parameter))
-        };
         let outputs = self
             .outputs
             .values()
             .flat_map(|output| std::iter::once(&output.value).chain(&output.export_name));
         let resources = self.resources.values().map(|resource| &resource.properties);
-        resources.chain(outputs).chain(self.conditions.values()).flat_map(strings).any(mentions)
+        resources.chain(outputs).chain(self.conditions.values()).any(|value| mentions(value, parameter))
+    }
+
+    /// Whether a condition refers to a parameter.
+    pub fn decides_by(&self, parameter: &str) -> bool {
+        self.conditions.values().any(|condition| mentions(condition, parameter))
     }
 
     /// Returns the place of a resource's properties, for errors.
@@ -128,6 +127,15 @@ impl Template {
             path: segments.map(str::to_owned).to_vec(),
         }
     }
+}
+
+/// Whether an expression may refer to a parameter. Any string may be a name or the argument of an `Fn::Sub`, and one that only looks
+/// like it does no harm.
+fn mentions(expression: &Value, parameter: &str) -> bool {
+    strings(expression).into_iter().any(|text| {
+        text == parameter
+            || text.contains("${") && sub::parts(text).contains(&sub::SubPart::Variable(parameter))
+    })
 }
 
 /// A resource of a template.

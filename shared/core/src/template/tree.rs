@@ -13,6 +13,7 @@ mod exports;
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
@@ -28,7 +29,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json;
 use crate::name::RecordKey;
 use crate::state::tree::{NESTED, id, key_of, parts};
-use crate::value::Node;
+use crate::value::{Node, Reason};
 
 /// The template of a nested stack, and the stacks that are nested in it, by logical id.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -264,6 +265,21 @@ impl<'t> StackTree<'t> {
             return Ok(self.root.parameters.clone());
         }
         self.bind(path, &self.stack(path)?.template, known)
+    }
+
+    /// Returns the names of the SSM parameters that conditions use, and whose values only the deploy will tell.
+    pub fn unwritten_in_conditions(&self) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for (path, stack) in self.stacks().filter(|_| self.root.lookups.lacks_parameters()) {
+            for (parameter, value) in &self.parameters(path, ValueSources::nothing())?.values {
+                if let Some(Reason::Unwritten { name }) = value.unknown()
+                    && stack.template.decides_by(parameter)
+                {
+                    names.insert(name.clone());
+                }
+            }
+        }
+        Ok(names)
     }
 
     fn bind(&self, path: &str, template: &Template, known: ValueSources<'_>) -> Result<BoundParameters> {

@@ -27,6 +27,9 @@ pub(super) fn dependents_in_words(plan: &StackView) -> Vec<String> {
 
 /// Names a reader as `Stack (region)`.
 pub(super) fn name_of(reader: &Reader) -> String {
+    if reader.is_in_cloudformation {
+        return "a stack of CloudFormation".to_owned();
+    }
     format!("{} ({})", reader.stack, reader.region)
 }
 
@@ -36,19 +39,31 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
     // A reader can follow only if there still is a value to read.
     let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
     match effect {
+        _ if reads.iter().all(|read| read.is_in_cloudformation) => {
+            format!("{stack} may read {values}, and loses the value or what it names")
+        }
         ReaderEffect::Outdated => {
             format!("{stack} keeps the old value of {values}: `--update-consumers` gives it the new one")
         }
         ReaderEffect::Loses if reads.iter().all(has_new_value) => format!(
             "{stack} reads {values}, and may lose what the old value names: `--update-consumers` gives it the new one first"
         ),
+        ReaderEffect::Loses if reads.iter().all(|read| relay_of(read).is_some()) => {
+            format!("{stack} has read {values}, and may lose what that names: deploy it in the same run")
+        }
         ReaderEffect::Loses => format!("{stack} reads {values}, and loses the value or what it names"),
     }
 }
 
 fn value_in_words(plan: &StackView, read: &Reader) -> String {
     let holds = output_of(plan, read).and_then(|output| output.holds.clone());
-    holds.unwrap_or_else(|| format!("the output {} of {}", read.output, plan.stack))
+    let (stack, output) = relay_of(read).unwrap_or((&plan.stack, &read.output));
+    holds.unwrap_or_else(|| format!("the output {output} of {stack}"))
+}
+
+/// Returns the stack and the output, if the value has not come straight from the plan's own stack.
+fn relay_of(read: &Reader) -> Option<(&str, &str)> {
+    read.output.split_once('.')
 }
 
 /// Finds the output that is read, if the plan changes it. A read names the output of a nested stack without the path of that stack.

@@ -193,6 +193,9 @@ pub struct Reader {
     pub region: String,
     pub output: String,
     pub effect: ReaderEffect,
+    /// Whether it stands for the stacks of CloudFormation that may read the output from the proxy stack. These have no names.
+    #[serde(rename = "inCloudFormation", skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_cloudformation: bool,
 }
 
 /// What a plan means for a reader.

@@ -175,9 +175,13 @@ pub fn of<'r>(
                 ..Read::new(Kind::Strong, export_name, source)
             });
         }
-        for OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
+        for read @ OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
             let source = source(source_stack, source_region);
             let missing = of(&source).is_none();
+            // CloudFormation still has that stack.
+            if missing && reads.is_from_cloudformation(read) {
+                continue;
+            }
             all.push(Read { missing, ..Read::new(Kind::Weak, output_name, source) });
         }
         for CfnImport { export_name, source_region } in &reads.cfn_imports {

@@ -29,7 +29,7 @@ impl Loss<'_> {
 impl RunPlan<'_> {
     /// Lets the updates be tried of which only AWS knows whether they need a new resource. They fail if they do.
     pub(super) fn refuse_uncertain_replacements(&mut self) {
-        let uncertain = self.forbidden_losses().into_iter().filter(|loss| is_left_to_aws(loss.step));
+        let uncertain = self.forbidden_losses(false).into_iter().filter(|loss| is_left_to_aws(loss.step));
         let uncertain: Vec<_> =
             uncertain.map(|loss| (loss.stack.key().clone(), loss.step.id.clone())).collect();
         for (key, id) in uncertain {
@@ -42,16 +42,23 @@ impl RunPlan<'_> {
 
     /// Returns an error for each resource whose data the plan may lose without being allowed to.
     pub(super) fn refused_losses(&self) -> Vec<Error> {
-        let losses = self.forbidden_losses();
-        // The first hint has to be enough to get through.
-        let flags: IndexSet<String> =
-            losses.iter().map(|loss| format!("--allow-data-loss {}", loss.name())).collect();
+        let losses = self.forbidden_losses(false);
+        if losses.is_empty() {
+            return Vec::new();
+        }
+        // The first hint has to be enough to get through. Whoever allows one loss refuses all others.
+        let flags: IndexSet<String> = self
+            .forbidden_losses(true)
+            .iter()
+            .map(|loss| format!("--allow-data-loss {}", loss.name()))
+            .collect();
         let flags = Vec::from_iter(flags).join(" ");
         losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
     }
 
-    fn forbidden_losses(&self) -> Vec<Loss<'_>> {
-        let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack));
+    /// With `guards_all`, it returns them as if the input refused every loss that it does not name.
+    fn forbidden_losses(&self, guards_all: bool) -> Vec<Loss<'_>> {
+        let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, guards_all));
         let all: Vec<Loss<'_>> = guarded().collect();
         let is_allowed = |loss: &Loss<'_>| {
             let id = &loss.step.logical_id;
@@ -65,8 +72,8 @@ impl RunPlan<'_> {
         guarded().filter(|loss| !is_allowed(loss)).collect()
     }
 
-    fn guarded_losses<'p>(&self, stack: &'p StackPlan) -> Vec<Loss<'p>> {
-        let guards_data = self.guards.guards_data(stack.key());
+    fn guarded_losses<'p>(&self, stack: &'p StackPlan, guards_all: bool) -> Vec<Loss<'p>> {
+        let guards_data = guards_all || self.guards.guards_data(stack.key());
         // Whoever destroys a stack means all that it has.
         let guards_moves = stack.deployment().is_some();
         let is_guarded = |step: &&Step| {

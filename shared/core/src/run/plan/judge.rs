@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
+
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers};
+use super::snapshots::{StrandedSnapshot, warnings_of};
 use super::{Action, ApprovedPlan, Deployment, RunPlan, StackPlan, StackReason, Surroundings, Work};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
@@ -13,7 +16,7 @@ use crate::plan::{Operation, Plan, Step, changes_permissions};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, Task};
-use crate::run::documents::saved_plan::check_bases;
+use crate::run::documents::saved_plan::{check_bases, id_of};
 use crate::run::planning::expiring;
 use crate::run::queue::order::id;
 use crate::run::reports::destroy::{unfinished_departure, unfinished_move};
@@ -103,6 +106,12 @@ impl Judge<'_> {
         let plan = self.plan;
         self.verdict.refuse(task.refusals_as_errors());
         self.verdict.refuse(plan.protections());
+        self.verdict.refuse(plan.lost_parameters());
+        let stranded = plan.stranded_snapshots();
+        // After an alarm, the clean-up keeps the resource, and the rest goes back.
+        if !plan.config.is_unattended() {
+            self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
+        }
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
             for partner in &self.around.partners {
                 self.verdict.refuse(unfinished_departure((stack.key(), stack.record()), partner));
@@ -118,6 +127,9 @@ impl Judge<'_> {
         for stack in &plan.stacks {
             let Some(deployment) = stack.deployment() else { continue };
             let mut prepared = self.prepared(stack, deployment);
+            if !plan.is_dry_run() {
+                prepared.warnings.extend(warnings_of(&stranded, stack.key()));
+            }
             prepared.follows_permissions = after_permissions.contains(stack.key());
             let errors = plan.check_consumers(deployment, self.around, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
@@ -197,9 +209,9 @@ impl Judge<'_> {
             self.verdict.refuse(plan.check_unused(key, &self.edges, around).err());
         }
         if let Some(ApprovedPlan::Destroy(given)) = &plan.guards.approved
-            && !given.eq_ignore_ascii_case(&plan.id_of_destroy())
+            && !plan.has_id_of_destroy(given, around)
         {
-            let message = "the plan is out of date: the destroy would now delete or retain other resources";
+            let message = "the plan is out of date: the destroy would now delete or retain other resources, or concern other readers";
             self.verdict.refuse([Error::new(Code::PlanOutdated, message).hint(HINT_OF_DESTROY)]);
         }
         self.verdict.refuse(plan.protections());
@@ -251,7 +263,7 @@ impl Judge<'_> {
         if !plan.is_dry_run() {
             self.verdict.refuse([refusal]);
         } else if is_destroy {
-            let id = plan.id_of_destroy();
+            let id = plan.id_of_destroy(self.around);
             self.verdict.notices.push(format!("{}: add `--plan {id}` to the command", refusal.message()));
             self.verdict.plan_id = Some(id);
         } else {
@@ -261,7 +273,23 @@ impl Judge<'_> {
 }
 
 impl RunPlan<'_> {
-    fn id_of_destroy(&self) -> String {
+    /// Returns the id that stands for the steps of a destroy, for the stacks as they were created, and for their readers.
+    fn id_of_destroy(&self, around: &Surroundings<'_>) -> String {
+        let mut bound = BTreeMap::new();
+        for stack in &self.stacks {
+            let stack_id =
+                stack.record().deploy().filter(|deploy| deploy.deployed).map(|deploy| deploy.stack_id);
+            bound.insert(stack.key().to_string(), (stack_id, self.losing_readers(stack, around)));
+        }
+        id_of(json!([self.id_of_steps(), bound]).to_string().as_bytes())
+    }
+
+    /// Earlier releases have given out the id of the steps alone.
+    fn has_id_of_destroy(&self, given: &str, around: &Surroundings<'_>) -> bool {
+        [self.id_of_destroy(around), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
+    }
+
+    fn id_of_steps(&self) -> String {
         id_of_destroy(self.stacks.iter().map(StackPlan::plan))
     }
 

@@ -8,12 +8,14 @@ mod bound;
 mod consumers;
 mod data;
 mod destroy;
+mod foresight;
 mod guards;
 mod judge;
 mod names;
-pub mod parameters;
+mod parameters;
 mod planner;
 mod readers;
+mod snapshots;
 mod surroundings;
 #[cfg(test)]
 mod tests;
@@ -24,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::bound::{Bound, ReviewedPermissions};
 pub use self::consumers::check_destroy;
 pub use self::destroy::FoundStack;
+pub use self::foresight::Foresight;
 pub use self::guards::{ApprovedPlan, DataGuard, Guards};
 pub use self::judge::{Refusal, Verdict, judge};
 pub use self::names::{Paths, mark_recreated};
@@ -37,7 +40,7 @@ use super::steps::resolve::{Planned, UnplannedStack};
 use crate::name::{Account, RecordKey};
 use crate::plan::Plan;
 use crate::protocol::handshake::StackIntent;
-use crate::references::edges::{Edge, Edges};
+use crate::references::edges::{Edge, EdgeKind, Edges};
 use crate::references::export_state::{ReleasedExports, lock_of};
 use crate::references::imports::Reads;
 use crate::state::Record;
@@ -215,6 +218,14 @@ impl StackPlan {
         for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {
             edges.extend(Edge::of(self.key(), &part.reads));
         }
+        // The values that are not known yet are not among those reads.
+        let later =
+            self.plan().imports.later_outputs.values().map(lock_of).filter(|source| source != self.key());
+        edges.extend(later.map(|producer| Edge {
+            kind: EdgeKind::Read,
+            consumer: self.key().clone(),
+            producer,
+        }));
         edges
     }
 }

@@ -1,44 +1,30 @@
-//! A stack may write an SSM parameter that a later one of the run looks up. The plan of the later one has to show what follows from
-//! the new value, or nobody could approve it.
+//! A stack may write or delete an SSM parameter that a later one of the run looks up. The plan of the later one has to show what
+//! follows from that, or nobody could approve it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{RunPlan, StackPlan};
+use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::plan::{Operation, Step};
+use crate::plan::{Operation, Phase, Step};
 use crate::references::edges::Edges;
 use crate::resource_types::facts;
 use crate::template::{Lookup, LookupResult, Lookups};
 
 /// For each stack, the values that its lookups will have when its turn comes. `None` stands for one that only the deploy will tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WrittenParameters(BTreeMap<RecordKey, BTreeMap<Lookup, Option<String>>>);
+pub(super) struct WrittenParameters(BTreeMap<RecordKey, BTreeMap<Lookup, Option<LookupResult>>>);
 
 impl WrittenParameters {
     /// Returns the parameters that the steps of a plan write, and that later stacks of it look up.
     pub fn of(plan: &RunPlan<'_>) -> Self {
-        let order: Edges = plan.config.order().into_iter().collect();
         let mut written = Self::default();
         for writer in &plan.stacks {
-            let values: Vec<_> =
+            let values: BTreeMap<_, _> =
                 writer.plan().applies.iter().filter_map(|step| value_of(writer, step)).collect();
-            if values.is_empty() {
-                continue;
-            }
-            let later = order.dependents([writer.key()]);
-            for reader in plan.deployments().map(|deployment| &deployment.stack) {
-                if !later.contains(reader.key()) || reader.key().region != writer.key().region {
-                    continue;
-                }
-                for (name, value) in &values {
-                    let lookups = [
-                        Lookup::Parameter((*name).to_owned()),
-                        Lookup::Token(format!("{{{{resolve:ssm:{name}}}}}")),
-                    ];
-                    for lookup in lookups.into_iter().filter(|lookup| reader.stack.lookups.has(lookup)) {
-                        written.0.entry(reader.key().clone()).or_default().insert(lookup, value.clone());
-                    }
-                }
+            let names: Vec<&str> = values.keys().copied().collect();
+            for (reader, name, lookup) in plan.later_lookups(writer, &names) {
+                written.0.entry(reader.clone()).or_default().insert(lookup, values[name].clone());
             }
         }
         written
@@ -48,7 +34,7 @@ impl WrittenParameters {
     pub fn apply(&self, key: &RecordKey, lookups: &Lookups) {
         for (lookup, value) in self.0.get(key).into_iter().flatten() {
             match value {
-                Some(text) => lookups.extend([(lookup.clone(), LookupResult::Text(text.clone()))]),
+                Some(value) => lookups.extend([(lookup.clone(), value.clone())]),
                 None => {
                     lookups.note_missing(lookup);
                 }
@@ -57,15 +43,80 @@ impl WrittenParameters {
     }
 }
 
-/// Returns the name of the parameter that a step changes, with its new value if that is certain.
-fn value_of<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<String>)> {
-    let name_property = facts(&step.type_name).parameter_name?;
-    // A parameter that does not exist yet counts as unknown anyway.
-    let before = step.before.as_ref().filter(|_| step.operation == Operation::Update)?;
-    if before.properties()["Value"] == step.desired["Value"] {
+impl RunPlan<'_> {
+    /// Refuses to delete a parameter that a later stack looks up, because that stack would fail when the parameter is gone already.
+    pub(super) fn lost_parameters(&self) -> Vec<Error> {
+        let mut kept = BTreeSet::new();
+        for stack in &self.stacks {
+            let names = stack.plan().applies.iter().filter_map(desired_name);
+            kept.extend(names.map(|name| (&stack.key().region, name)));
+        }
+        let mut errors = Vec::new();
+        for stack in &self.stacks {
+            let key = stack.key();
+            let deleted = stack.plan().steps().filter_map(deleted_name);
+            let lost: Vec<_> = deleted.filter(|name| !kept.contains(&(&key.region, *name))).collect();
+            for (reader, name, _) in self.later_lookups(stack, &lost) {
+                let message =
+                    format!("{reader} looks up the SSM parameter `{name}`, which {key} deletes before");
+                let hint = "keep the parameter, or remove its use in the same deploy";
+                errors.push(Error::new(Code::ParameterNotFound, message).hint(hint));
+            }
+        }
+        errors
+    }
+
+    /// Returns the lookups of these parameters by the stacks that come after one, each with its stack and the parameter's name.
+    fn later_lookups<'n>(
+        &self,
+        earlier: &StackPlan,
+        names: &[&'n str],
+    ) -> Vec<(&RecordKey, &'n str, Lookup)> {
+        let mut found = Vec::new();
+        if names.is_empty() {
+            return found;
+        }
+        let readers = self.deployments().map(|deployment| &deployment.stack);
+        for reader in readers.filter(|reader| reader.key().region == earlier.key().region) {
+            for name in names {
+                let lookups = [
+                    Lookup::Parameter((*name).to_owned()),
+                    Lookup::Token(format!("{{{{resolve:ssm:{name}}}}}")),
+                ];
+                let made = lookups.into_iter().filter(|lookup| reader.stack.lookups.has(lookup));
+                found.extend(made.map(|lookup| (reader.key(), *name, lookup)));
+            }
+        }
+        if !found.is_empty() {
+            let order: Edges = self.config.order().into_iter().collect();
+            let later = order.dependents([earlier.key()]);
+            found.retain(|(reader, ..)| later.contains(*reader));
+        }
+        found
+    }
+}
+
+fn desired_name(step: &Step) -> Option<&str> {
+    step.desired[facts(&step.type_name).parameter_name?].as_str()
+}
+
+fn deleted_name(step: &Step) -> Option<&str> {
+    let before = step.before.as_ref()?;
+    let deletes = match step.operation {
+        Operation::Delete => true,
+        Operation::Replace => step.phase == Phase::Apply && !step.retains(),
+        _ => false,
+    };
+    before.properties()[facts(before.resource_type()).parameter_name?].as_str().filter(|_| deletes)
+}
+
+/// Returns the name of the parameter that a step creates or changes, with its new value if that is certain.
+fn value_of<'s>(stack: &StackPlan, step: &'s Step) -> Option<(&'s str, Option<LookupResult>)> {
+    let name = desired_name(step)?;
+    let before = step.before.as_ref().filter(|_| step.operation != Operation::Replace);
+    if before.is_some_and(|before| before.properties()["Value"] == step.desired["Value"]) {
         return None;
     }
-    let name = step.desired[name_property].as_str()?;
-    let value = stack.deployment()?.stack.certain_text(stack.plan(), &step.id, "Value");
-    Some((name, value))
+    let text = stack.deployment()?.stack.certain_text(stack.plan(), &step.id, "Value");
+    Some((name, text.map(LookupResult::Text)))
 }

@@ -64,14 +64,15 @@ impl<'c> RunPlanner<'c> {
     pub fn add(&mut self, stack: UnplannedStack, planned: Result<Planned>) {
         let key = stack.key().clone();
         let has_to_let_go = self.takes_away && stack.has_left_over_imports();
-        let may_stay_out = stack.reason() == StackReason::Follower && !self.moves.involve(&key);
+        let is_follower = stack.reason() == StackReason::Follower;
+        let may_stay_out = is_follower && !has_to_let_go && !self.moves.involve(&key);
         match &planned {
-            Ok(planned) if may_stay_out && !has_to_let_go && self.certainty.is_current(&stack, planned) => {
+            Ok(planned) if may_stay_out && self.certainty.is_current(&stack, planned) => {
                 self.leave_alone(key, None);
                 return;
             }
             // A read refuses no deploy, not even for a reader that was asked to follow.
-            Err(error) if may_stay_out && error.code() == Code::OutputNotFound => {
+            Err(error) if is_follower && error.code() == Code::OutputNotFound => {
                 let warning = format!("{key} cannot follow: {}", error.message());
                 self.leave_alone(key, Some(warning));
                 return;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Deployment, RunPlan, StackPlan, Surroundings};
+use super::{Action, Deployment, RunPlan, StackPlan, Surroundings};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::show::{self, ReaderEffect};
@@ -20,8 +20,8 @@ use crate::references::removed::RemovedResources;
 use crate::references::scan;
 use crate::run::documents::saved_plan::Basis;
 use crate::schema::is_custom;
-use crate::state::Record;
 use crate::state::tree::path_of;
+use crate::state::{Record, ResourceState};
 
 /// How many stacks a message names.
 const NAMED: usize = 20;
@@ -53,7 +53,13 @@ fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> show::Reader
         region: reader.region.to_string(),
         output: output.to_owned(),
         effect,
+        is_in_cloudformation: false,
     }
+}
+
+/// Names the output of a read with its stack, for the plan of another one.
+fn qualified(reader: &Reader<'_>) -> String {
+    format!("{}.{}", reader.source.stack, reader.output)
 }
 
 fn may_delete(step: &Step) -> bool {
@@ -70,6 +76,15 @@ impl StackPlan {
         self.plan().steps().any(may_delete)
     }
 
+    /// Whether the plan may delete a resource that outputs of its former stacks have named.
+    fn deletes_moved_resource(&self) -> bool {
+        self.deleted_states().any(|state| !state.former_outputs().is_empty())
+    }
+
+    fn deleted_states(&self) -> impl Iterator<Item = &ResourceState> {
+        self.plan().steps().filter(|step| may_delete(step)).filter_map(|step| step.before.as_ref())
+    }
+
     /// Whether the plan deletes what an earlier deploy has replaced or left.
     fn deletes_leftovers(&self) -> bool {
         let left_over = self.record().deploy().unwrap_or_default().left_over;
@@ -79,12 +94,18 @@ impl StackPlan {
 
     /// Whether the plan may change or remove an output, or deletes what one may have named before.
     pub(super) fn disturbs_outputs(&self) -> bool {
-        self.records().into_iter().any(|(path, record)| {
-            let changes =
-                |(name, value): (String, Value)| self.next_value(path, &name) != NextValue::Known(value);
-            let outputs = record.outputs();
-            !outputs.is_empty() && self.deletes_leftovers() || outputs.into_iter().any(changes)
-        })
+        self.deletes_moved_resource()
+            || self.records().into_iter().any(|(path, record)| {
+                let changes =
+                    |(name, value): (String, Value)| self.next_value(path, &name) != NextValue::Known(value);
+                let outputs = record.outputs();
+                !outputs.is_empty() && self.deletes_leftovers() || outputs.into_iter().any(changes)
+            })
+    }
+
+    fn current_value(&self, path: &str, output: &str) -> Option<Value> {
+        let (_, record) = self.records().into_iter().find(|(own, _)| *own == path)?;
+        record.outputs().shift_remove(output)
     }
 
     fn next_value(&self, path: &str, output: &str) -> NextValue {
@@ -101,11 +122,15 @@ impl StackPlan {
 
     /// Returns what the plan does to a stack that reads from this one, and that is not deployed with it.
     fn effect_on(&self, reader: &Reader<'_>, losses: &Losses) -> Option<ReaderEffect> {
+        if reader.new_owner.is_some() {
+            return self
+                .deleted_states()
+                .any(|state| reader.may_have(&state.former_outputs()))
+                .then_some(ReaderEffect::Loses);
+        }
         let path = path_of(self.key(), &reader.source).unwrap_or_default();
-        let record = self.records().into_iter().find(|(own, _)| *own == path);
-        let current = record.and_then(|(_, record)| record.outputs().shift_remove(reader.output));
-        let next = self.next_value(path, reader.output);
-        if let NextValue::Known(next) = &next
+        let current = self.current_value(path, reader.output);
+        if let NextValue::Known(next) = &self.next_value(path, reader.output)
             && reader.compare(Some(next)) == Match::Same
         {
             return None;
@@ -119,8 +144,13 @@ impl StackPlan {
         if may_lose_earlier_value {
             return Some(ReaderEffect::Loses);
         }
-        let current = current?;
-        match next {
+        self.effect_of_change(path, reader.output, losses)
+    }
+
+    /// Returns what the plan does to a reader that has the current value of an output.
+    fn effect_of_change(&self, path: &str, output: &str, losses: &Losses) -> Option<ReaderEffect> {
+        let current = self.current_value(path, output)?;
+        match self.next_value(path, output) {
             NextValue::Known(next) if next == current => None,
             NextValue::Removed => Some(ReaderEffect::Loses),
             _ if losses.are_named_by(&current) => Some(ReaderEffect::Loses),
@@ -164,13 +194,17 @@ impl RunPlan<'_> {
             return true;
         }
         // The stack that replaces a resource which has just come from another one may delete it only when that has let go.
-        if stack.plan().applies.iter().any(|step| step.has_moved_here() && step.may_replace) {
+        if stack.plan().applies.iter().any(|step| step.has_moved_here() && step.removes()) {
             return true;
         }
         if !stack.may_delete() {
             return false;
         }
         if self.config.is_unattended() && stack.disturbs_outputs() {
+            return true;
+        }
+        // Any stack of the run may have read its name from the former one.
+        if stack.deletes_moved_resource() && self.stacks.len() > 1 {
             return true;
         }
         let readers: BTreeSet<_> =
@@ -189,7 +223,8 @@ impl RunPlan<'_> {
         readers.retain(|reader| !self.has(reader.key) || self.still_reads(reader.key, stack));
         let mut affected = self.importers_behind_read(stack, around);
         affected.extend(self.distant_readers(stack, around));
-        if readers.is_empty() {
+        let proxy_outputs = stack.record().proxy_outputs();
+        if readers.is_empty() && proxy_outputs.is_empty() {
             return affected;
         }
         // An output may pass on the value of an earlier stack.
@@ -198,9 +233,16 @@ impl RunPlan<'_> {
         };
         let losses = self.losses(is_origin);
         for reader in readers {
-            affected.extend(
-                stack.effect_on(&reader, &losses).map(|effect| shown(reader.key, reader.output, effect)),
-            );
+            let output =
+                if reader.new_owner.is_some() { qualified(&reader) } else { reader.output.to_owned() };
+            affected
+                .extend(stack.effect_on(&reader, &losses).map(|effect| shown(reader.key, &output, effect)));
+        }
+        // A stack that is only forgotten leaves its proxy stack as it is.
+        for output in proxy_outputs.into_iter().filter(|_| self.config.action() != Action::Forget) {
+            if stack.effect_of_change("", &output, &losses) == Some(ReaderEffect::Loses) {
+                affected.push(show::Reader { output, is_in_cloudformation: true, ..show::Reader::default() });
+            }
         }
         affected
     }
@@ -250,9 +292,7 @@ impl RunPlan<'_> {
         let is_distant = |reader: &Reader<'_>| {
             relays.contains(&lock_of(&reader.source)) && !self.has(&reader.source) && !self.has(reader.key)
         };
-        let show = |reader: Reader<'_>| {
-            shown(reader.key, &format!("{}.{}", reader.source.stack, reader.output), ReaderEffect::Loses)
-        };
+        let show = |reader: Reader<'_>| shown(reader.key, &qualified(&reader), ReaderEffect::Loses);
         readers::all(&around.records).filter(is_distant).map(show).collect()
     }
 
@@ -268,16 +308,19 @@ impl RunPlan<'_> {
         }
     }
 
+    /// Returns the stacks of cdkd that the plan of a stack may leave without a resource, each as `Stack/region`.
+    pub(super) fn losing_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> BTreeSet<String> {
+        let readers = self.affected_readers(stack, around).into_iter();
+        let losing =
+            readers.filter(|reader| reader.effect == ReaderEffect::Loses && !reader.is_in_cloudformation);
+        losing.map(|reader| format!("{}/{}", reader.stack, reader.region)).collect()
+    }
+
     /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource.
     pub fn bases(&self, around: &Surroundings<'_>) -> Vec<(RecordKey, Basis)> {
         let basis = |stack: &StackPlan| {
             let mut basis = stack.basis.clone()?;
-            let losing = self
-                .affected_readers(stack, around)
-                .into_iter()
-                .filter(|reader| reader.effect == ReaderEffect::Loses);
-            basis.losing_readers =
-                Some(losing.map(|reader| format!("{}/{}", reader.stack, reader.region)).collect());
+            basis.losing_readers = Some(self.losing_readers(stack, around));
             Some((stack.key().clone(), basis))
         };
         self.stacks.iter().filter_map(basis).collect()
@@ -286,14 +329,16 @@ impl RunPlan<'_> {
     /// Returns the warnings about those readers, for a run whose plan nobody sees.
     pub(super) fn warnings_of_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<String> {
         let warning = |reader: show::Reader| {
-            let show::Reader { stack: name, region, output, effect } = reader;
+            let show::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
                 ReaderEffect::Outdated => "keeps the old value until it is deployed again",
                 ReaderEffect::Loses => "may be left with the name of something that is gone",
             };
             format!("{name} ({region}) reads the output `{output}` of {}, and {consequence}", stack.key())
         };
-        self.affected_readers(stack, around).into_iter().map(warning).collect()
+        // The plan of the stack warns of those in CloudFormation.
+        let readers = self.affected_readers(stack, around).into_iter();
+        readers.filter(|reader| !reader.is_in_cloudformation).map(warning).collect()
     }
 
     /// Returns the stacks outside of the run that have an edge of one of these kinds to a stack.
@@ -344,12 +389,12 @@ pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract
     })
 }
 
-/// Returns a warning that names the outputs of a destroyed stack which stacks of CloudFormation may read from its proxy stack.
+/// Returns a warning that names the outputs of a stack which stacks of CloudFormation may read from its proxy stack.
 pub fn warning_of_proxy_readers(key: &RecordKey, record: &Record) -> Option<String> {
     let outputs = Vec::from_iter(record.proxy_outputs());
     (!outputs.is_empty()).then(|| {
         format!(
-            "stacks of CloudFormation may read these outputs of {key}, and keep their values: {}",
+            "stacks of CloudFormation may read these outputs of {key}, and are not updated with it: {}",
             abridged(&outputs, NAMED, ", ")
         )
     })

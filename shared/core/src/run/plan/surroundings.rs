@@ -75,7 +75,8 @@ impl RunPlan<'_> {
                     let partners = former_stacks(key, stack.record()).into_iter();
                     let partners = partners.chain(destinations(key, stack.record()));
                     questions.partners.extend(partners.filter(|partner| !self.has(partner)));
-                    questions.all_records |= is_shown || self.config.is_unattended();
+                    questions.all_records |=
+                        is_shown || self.config.is_unattended() || self.guards.approved.is_some();
                     if timing == Timing::Ahead {
                         questions.locks |= destruction.intent.takes_from_others();
                         let records = stack.records();

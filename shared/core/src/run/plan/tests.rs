@@ -314,13 +314,101 @@ fn a_later_stack_is_planned_with_the_parameter_that_an_earlier_one_writes() {
             &json!({"Flag": parameter(value), "News": topic()}),
         );
         let config = deploy(reviewed(), &["Flags", "Api"]);
-        let lookups = Lookups::before_others();
-        parameters::WrittenParameters::of(&plan(&config, vec![writer, reader])).apply(&key("Api"), &lookups);
+        let mut foresight = Foresight::default();
+        foresight.learn(&mut plan(&config, vec![writer, reader]));
+        let lookups = foresight.lookups(&config, &key("Api"));
         (lookups.has(&token), lookups.get(token.clone()))
     };
     assert_eq!(seen_by_reader(json!("on")), (true, Some(LookupResult::Text("on".into()))));
     assert_eq!(seen_by_reader(json!({"Ref": "News"})), (true, None));
     assert_eq!(seen_by_reader(json!("off")), (false, None));
+}
+
+#[test]
+fn a_parameter_that_a_later_stack_looks_up_is_not_deleted() {
+    let refusals = |wanted: Value, order: [&str; 2]| {
+        let lookups = Lookups::default();
+        lookups.extend([(Lookup::Token("{{resolve:ssm:/setting}}".into()), LookupResult::Text("a".into()))]);
+        let template = json!({"Resources": {"Jobs": queue("{{resolve:ssm:/setting}}")}});
+        let reader = stack_with("Api", record("Api", &json!({}), json!({})), &template, lookups);
+        let writer = stack("Flags", &json!({"Flag": parameter("a")}), &wanted);
+        let config = deploy(Guards::default(), &order);
+        codes(&judge(&plan(&config, vec![writer, reader]), &Surroundings::default()))
+    };
+    let mut renamed = parameter("a");
+    renamed["Properties"]["Name"] = json!("/other");
+    for wanted in [json!({"News": topic()}), json!({"Flag": renamed})] {
+        assert_eq!(refusals(wanted.clone(), ["Flags", "Api"]), [Code::ParameterNotFound]);
+        assert_eq!(refusals(wanted, ["Api", "Flags"]), []);
+    }
+    assert_eq!(refusals(json!({"Flag": parameter("b")}), ["Flags", "Api"]), []);
+}
+
+/// Returns the resources of a function with a value, and of a handwritten version of it.
+fn function_and_version(value: &Value, code: &str) -> [Value; 2] {
+    let properties =
+        json!({"Role": "role", "Code": {"ZipFile": code}, "Environment": {"Variables": {"QUEUE": value}}});
+    let version = json!({"Type": "AWS::Lambda::Version", "Properties": {"FunctionName": "the-fn"}});
+    [json!({"Type": "AWS::Lambda::Function", "Properties": properties}), version]
+}
+
+#[test]
+fn p36_a_version_that_stays_refuses_the_delete_of_what_it_has_read_also_from_another_stack() {
+    let read = json!({"Fn::GetStackOutput": {"StackName": "Store", "OutputName": "Name"}});
+    let [deployed, version] = function_and_version(&json!("the-orders"), "one");
+    let [wanted, _] = function_and_version(&read, "one");
+    let config = deploy(Guards::default(), &["Store", "Api", "Live"]);
+    let refusals = |queue_name: &str, recreate: &[String]| {
+        let mut live = stack("Live", &json!({"Release": version}), &json!({"Release": version}));
+        live.recreate = recreate.to_vec();
+        let stacks =
+            vec![store(queue_name), stack("Api", &json!({"Fn": deployed}), &json!({"Fn": wanted})), live];
+        codes(&judge(&plan(&config, stacks), &Surroundings::default()))
+    };
+    assert_eq!(refusals("new", &[]), [Code::StackHasActiveImportsError]);
+    assert_eq!(refusals("new", &["Release".into()]), []);
+    assert_eq!(refusals("old", &[]), []);
+}
+
+#[test]
+fn p36_a_pinned_version_only_warns_of_a_delete_in_its_own_stack() {
+    let [deployed, version] = function_and_version(&json!("the-jobs"), "one");
+    let [wanted, _] = function_and_version(&json!({"Ref": "Jobs"}), "two");
+    let mut release = version.clone();
+    release["Properties"]["FunctionName"] = json!({"Ref": "Fn"});
+    let api = stack(
+        "Api",
+        &json!({"Jobs": queue("old"), "Fn": deployed, "Release": version}),
+        &json!({"Jobs": queue("new"), "Fn": wanted, "Release": release}),
+    );
+    let config = deploy(Guards::default(), &["Api"]);
+    let plan = plan(&config, vec![api]);
+    assert_eq!(codes(&judge(&plan, &Surroundings::default())), []);
+    let warnings = plan.views(&Surroundings::default())[0].warnings.concat();
+    assert!(warnings.contains("the name of `Jobs`"), "{warnings}");
+}
+
+#[test]
+fn p36_the_deployment_of_an_http_api_follows_an_integration_behind_its_route() {
+    let part = |name: &str, properties: Value| json!({"Type": format!("AWS::ApiGatewayV2::{name}"), "Properties": properties});
+    let resources = |uri: &str| {
+        let mut all = json!({
+            "Target": part("Integration", json!({"ApiId": "api", "IntegrationType": "HTTP_PROXY", "IntegrationUri": uri})),
+            "Route": part("Route", json!({"ApiId": "api", "RouteKey": "$default"})),
+            "Release": part("Deployment", json!({"ApiId": "api"})),
+        });
+        all["Route"]["DependsOn"] = json!("Target");
+        all["Release"]["DependsOn"] = json!("Route");
+        all
+    };
+    let mut api = stack("Api", &resources("https://old"), &resources("https://new"));
+    for (id, need) in [("Route", "Target"), ("Release", "Route")] {
+        let mut state = api.record.resource(id).unwrap();
+        state.set_dependencies(&[need.to_owned()]);
+        api.record.put_resource(id, state);
+    }
+    let planned = api.plan(&Imported::default()).unwrap();
+    assert_eq!(planned.plan.step("Release").unwrap().operation, Operation::Replace);
 }
 
 #[test]

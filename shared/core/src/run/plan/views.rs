@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::{Deployment, RunPlan, StackReason, Surroundings, Work};
+use super::snapshots::warnings_of;
+use super::{Action, Deployment, RunPlan, StackReason, Surroundings, Work};
 use crate::name::{RecordKey, Region};
 use crate::plan::denying;
 use crate::plan::show::{self, AmbiguousMove, Around, KnownResources, MoveView, StackView};
@@ -50,6 +51,7 @@ impl RunPlan<'_> {
         }
         let known = Rc::new(known);
         let edges = Edges::on_record(&around.records);
+        let stranded = self.stranded_snapshots();
         let mut views = Vec::new();
         for stack in &self.stacks {
             let mut shown = match &stack.work {
@@ -71,6 +73,10 @@ impl RunPlan<'_> {
             // Even a stack without resources loses its record.
             view.changes |= stack.reason().leaves();
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
+            view.warnings.extend(warnings_of(&stranded, stack.key()));
+            if self.config.action() == Action::Rollback {
+                show::mask_restored_secrets(&mut view, stack.plan());
+            }
             views.push(view);
         }
         show::name_imports(&mut views);

@@ -421,6 +421,12 @@ impl UnplannedStack {
         }
         plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
         plan.name_providers(&self.routing);
+        for name in tree.unwritten_in_conditions()? {
+            plan.warnings.push(format!(
+                "a condition uses the SSM parameter `{name}`, whose value is known only during the run; \
+                 this plan takes it to differ from whatever it is compared with"
+            ));
+        }
         plan.imports = imported.clone();
         plan.kept.clone_from(&self.deployed.same);
         self.check_retired_imports(imported)?;

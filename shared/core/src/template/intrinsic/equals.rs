@@ -1,6 +1,7 @@
 //! `{"Fn::Equals": [left, right]}` is true if two values are the same string.
 //!
-//! A secret is not read for this. Its dynamic reference is compared instead.
+//! A secret is not read for this. Its dynamic reference is compared instead. An SSM parameter that an earlier stack has yet to write
+//! counts as equal to nothing, until the stack has its turn.
 //!
 //! Source: AWS CloudFormation User Guide, "Condition functions".
 
@@ -12,6 +13,7 @@ use crate::template::analyzer::Analyzer;
 use crate::template::conditions::ConditionEvaluator;
 use crate::template::evaluate::{eval, expect_text};
 use crate::template::path::Path;
+use crate::value::Reason;
 
 pub(super) static FUNCTION: Function = Function {
     name: "Fn::Equals",
@@ -26,14 +28,15 @@ fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<
         let at = at.index(index);
         let text = expect_text(&eval(expression, &evaluator.scope, &at)?, &at)?;
         match text.unknown() {
-            None => Ok(text),
+            None | Some(Reason::Unwritten { .. }) => Ok(text.stored()),
             Some(reason) => {
                 let message = format!("a condition must be known before the deploy; this value is {reason}");
                 Err(Error::new(Code::UnresolvedReference, message).place(&at.place()))
             }
         }
     };
-    Ok(side(left, 0)?.stored() == side(right, 1)?.stored())
+    let (left, right) = (side(left, 0)?, side(right, 1)?);
+    Ok(left.is_some() && left == right)
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {

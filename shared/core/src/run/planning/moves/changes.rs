@@ -9,7 +9,9 @@ use super::Move;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
 use crate::provider::single_resource_stack::keep_id_in_stack;
-use crate::state::{Change, Record, ResourceState, tree};
+use crate::references::extract::digest;
+use crate::references::removed::RemovedResources;
+use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
 /// Returns the first changes of a stack.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
@@ -52,10 +54,28 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
             continue;
         };
         keep_id_in_stack(id, &mut state);
+        if leaving.crosses() {
+            state.add_former_outputs(outputs_naming(key, record, id, found));
+        }
         changes.push(leave(id, state, leaving));
         changes.push(Change::Remove { logical_id: id.to_owned() });
     }
     changes
+}
+
+/// Returns the outputs of a stack that name one of its resources (rule G13).
+fn outputs_naming(key: &RecordKey, record: &Record, id: &str, state: &ResourceState) -> ReadValues {
+    let resource = RemovedResources::new(record, [id.to_owned()].into(), &[(id, String::new(), state)]);
+    let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());
+    let entry = |(output_name, value)| {
+        let read = OutputRead {
+            source_stack: key.stack.to_string(),
+            source_region: key.region.to_string(),
+            output_name,
+        };
+        (read.id(), [digest(&value)].into())
+    };
+    outputs.map(entry).collect()
 }
 
 /// Returns the resource states that have left a stack in these moves.

@@ -1,0 +1,115 @@
+//! Finds the [snapshots](crate::plan::snapshots) that a run would leave with the name of a resource which it deletes (rule P36).
+//!
+//! Such a snapshot is pinned, or it is in another stack than its source.
+
+use serde_json::Value;
+
+use super::{RunPlan, StackPlan};
+use crate::error::{Code, Error};
+use crate::name::RecordKey;
+use crate::plan::snapshots::{Capture, has_sources};
+use crate::plan::{Operation, Step};
+use crate::references::removed::RemovedResources;
+
+/// A resource in a stack of the run.
+#[derive(Clone, Copy)]
+struct Place<'p> {
+    key: &'p RecordKey,
+    id: &'p str,
+}
+
+pub(super) struct StrandedSnapshot<'p> {
+    snapshot: Place<'p>,
+    /// The function, API or state machine that loses the name.
+    source: Place<'p>,
+    /// The stack that deletes the resource, and the logical id of that.
+    deleted: (&'p RecordKey, String),
+}
+
+impl StrandedSnapshot<'_> {
+    /// Returns the refusal, if the name has come from another stack. Within one stack, CloudFormation deletes the resource too.
+    pub fn refusal(&self) -> Option<Error> {
+        (self.deleted.0 != self.source.key)
+            .then(|| Error::new(Code::StackHasActiveImportsError, self.message()).hint(self.hint()))
+    }
+
+    fn message(&self) -> String {
+        let Self { snapshot, source, deleted: (owner, id) } = self;
+        format!(
+            "`{}` of {} keeps an earlier state of `{}`, and so the name of `{id}`, which {owner} would delete",
+            snapshot.id, snapshot.key, source.id
+        )
+    }
+
+    fn hint(&self) -> String {
+        format!(
+            "`--recreate {}.{}` makes it anew in the same deploy",
+            self.snapshot.key.stack, self.snapshot.id
+        )
+    }
+}
+
+/// Returns the warnings about those of the snapshots in a stack that refuse nothing.
+pub(super) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) -> Vec<String> {
+    let own = stranded.iter().filter(|it| it.snapshot.key == key && it.refusal().is_none());
+    own.map(|it| format!("{}; {}", it.message(), it.hint())).collect()
+}
+
+fn deletes_for_certain(step: &Step) -> bool {
+    step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
+}
+
+impl RunPlan<'_> {
+    pub(super) fn stranded_snapshots(&self) -> Vec<StrandedSnapshot<'_>> {
+        let mut stranded = Vec::new();
+        let deleting: Vec<_> =
+            self.stacks.iter().filter(|stack| stack.plan().steps().any(deletes_for_certain)).collect();
+        if deleting.is_empty() {
+            return stranded;
+        }
+        for (snapshot, source, step) in self.outdated_snapshots() {
+            let Some(state) = &step.before else { continue };
+            let [before, after] = [state.properties(), &step.desired].map(|it| Value::from(it.to_string()));
+            for stack in &deleting {
+                let steps = stack.plan().steps().filter(|step| deletes_for_certain(step));
+                let removed = RemovedResources::of_steps(steps, stack.record());
+                let lost =
+                    removed.found_in(&before).find(|id| removed.found_in(&after).all(|kept| kept != *id));
+                stranded.extend(lost.map(|id| StrandedSnapshot {
+                    snapshot,
+                    source,
+                    deleted: (stack.key(), id.to_owned()),
+                }));
+            }
+        }
+        stranded
+    }
+
+    /// Returns the snapshots that stay as they are, each with a source that is updated and the step for that.
+    fn outdated_snapshots(&self) -> Vec<(Place<'_>, Place<'_>, &Step)> {
+        let updates = |step: &&Step| step.operation == Operation::Update;
+        let updating: Vec<&StackPlan> = self
+            .stacks
+            .iter()
+            .filter(|stack| stack.plan().applies.iter().any(|step| updates(&step)))
+            .collect();
+        let mut found = Vec::new();
+        for stack in &self.stacks {
+            let stays = |id: &str| !stack.plan().steps().any(|step| step.id == id && step.removes());
+            for (id, state) in
+                stack.record().resources().filter(|(id, it)| has_sources(it.resource_type()) && stays(id))
+            {
+                let needs = state.dependencies();
+                let Some(capture) = Capture::of(state, &needs) else { continue };
+                for owner in updating.iter().filter(|owner| owner.key().region == stack.key().region) {
+                    for (source, _) in capture.sources(owner.record()) {
+                        let step = owner.plan().applies.iter().filter(updates).find(|step| step.id == source);
+                        let places = (Place { key: stack.key(), id }, Place { key: owner.key(), id: source });
+                        found.extend(step.map(|step| (places.0, places.1, step)));
+                    }
+                }
+            }
+        }
+        found
+    }
+}
