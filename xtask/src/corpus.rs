@@ -15,7 +15,7 @@ use cdkd_core::assets::rewrite::Constants;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error};
-use cdkd_offline::paper::Paper;
+use cdkd_offline::stack::OfflineStack;
 use serde_json::Value;
 
 const ACCOUNT: &str = "123456789012";
@@ -171,12 +171,12 @@ pub fn stacks_in(folder: &Path) -> cdkd_core::Result<Vec<SelectedStack>> {
     Ok(selection.stacks)
 }
 
-/// Plans every stack of an assembly, new and after a simulated deploy. Returns how many stacks and resources it has.
+/// Plans every stack of an assembly, new and against a sample record. Returns how many stacks and resources it has.
 fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
     let (mut stacks, mut resources) = (0, 0);
     for stack in &stacks_in(folder)? {
-        let paper = Paper::of(stack)?;
-        let first = paper.plan(&Record::new(&stack.key()))?;
+        let offline = OfflineStack::of(stack)?;
+        let first = offline.plan(&Record::new(&stack.key()))?;
         if first.text.lines().any(|line| line.chars().count() > 80) {
             return Err(Error::new(Code::InternalError, "the plan is wider than 80 columns"));
         }
@@ -185,7 +185,7 @@ fn plan(folder: &Path) -> cdkd_core::Result<(usize, usize)> {
             println!("warning for {}: {warning}", stack.name);
         }
         Error::all(findings.errors)?;
-        let again = paper.plan(&paper.deploy()?)?;
+        let again = offline.plan(&offline.sample_record()?)?;
         if again.shown.changes {
             return Err(Error::new(
                 Code::InternalError,

@@ -8,7 +8,7 @@ use std::process::Command;
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{id, parts};
-use cdkd_offline::paper::Paper;
+use cdkd_offline::stack::OfflineStack;
 use cdkd_test_support::workspace;
 use serde_json::{Value, json};
 
@@ -99,7 +99,7 @@ fn synthesize(script: &str, folder: &Path, argument: Option<&Value>) -> Result<(
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
-/// Plans each stack over a simulated deploy of the earlier one. Returns a case for each template that changes.
+/// Plans each stack against a sample record of the earlier one. Returns a case for each template that changes.
 fn cases_of(
     assembly: &Path,
     earlier: &[SelectedStack],
@@ -108,11 +108,12 @@ fn cases_of(
     let mut cases = Vec::new();
     for stack in stacks {
         let old = earlier.iter().find(|it| it.name == stack.name);
-        let record = old.map_or_else(|| Ok(Record::new(&stack.key())), |old| Paper::of(old)?.deploy())?;
-        let (paper, mut before) =
-            (Paper::of(stack)?, old.map(|old| templates(old, &record)).unwrap_or_default());
-        let plan = paper.plan(&record)?.shown;
-        for (path, after) in templates(stack, &paper.deploy()?) {
+        let record =
+            old.map_or_else(|| Ok(Record::new(&stack.key())), |old| OfflineStack::of(old)?.sample_record())?;
+        let (offline, mut before) =
+            (OfflineStack::of(stack)?, old.map(|old| templates(old, &record)).unwrap_or_default());
+        let plan = offline.plan(&record)?.shown;
+        for (path, after) in templates(stack, &offline.sample_record()?) {
             let before = before.remove(&path).unwrap_or_else(|| json!({ "Resources": {} }));
             let rights = plan.rights.iter().filter(|right| parts(&right.id).0 == path);
             let shown = rights.map(|right| json!(right).to_string());

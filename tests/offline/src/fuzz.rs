@@ -15,18 +15,16 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::secrets::placeholders::{SecretPlaceholders, lift};
 use cdkd_core::secrets::{dynamic_reference, reference};
 use cdkd_core::state::Record;
-use cdkd_core::template::{ParameterSources, PseudoParameters, Template};
 use cdkd_core::value::Node;
 use cdkd_core::{Code, Error, Result};
-use indexmap::IndexMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use crate::paper::Paper;
 use crate::speed;
+use crate::stack::OfflineStack;
 
 /// The code that gets the mutated inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,29 +212,18 @@ fn check_assembly(input: &[u8]) {
     }
 }
 
-/// Checks that a valid template has the same plan every time, and that there is nothing to change after it
-/// was deployed.
+/// Checks that a valid template has the same plan every time, and that there is nothing to change in a record
+/// that has its resources.
 fn check_template(input: &[u8]) {
     let plan_and_deploy = || -> Result<()> {
         let key = key()?;
-        let template = Template::parse(input, key.stack.as_str())?;
-        let pseudo = PseudoParameters {
-            account: "123456789012".into(),
-            region: "eu-west-1".into(),
-            partition: "aws".into(),
-            url_suffix: "amazonaws.com".into(),
-            stack_name: "Web".into(),
-            stack_id: "arn:aws:cloudformation:eu-west-1:123456789012:stack/Web/1".into(),
-            notification_arns: Vec::new(),
-        };
-        let paper =
-            Paper::new(&key, &template, IndexMap::new(), pseudo, &ParameterSources::default(), Map::new())?;
+        let offline = OfflineStack::of_template(&key, input)?;
         let empty = Record::new(&key);
-        let plan = paper.plan(&empty)?;
-        assert_eq!(paper.plan(&empty)?.shown, plan.shown);
+        let plan = offline.plan(&empty)?;
+        assert_eq!(offline.plan(&empty)?.shown, plan.shown);
         assert!(plan.text.lines().all(|line| line.chars().count() <= 80));
-        let record = paper.deploy()?;
-        let again = paper.plan(&record)?;
+        let record = offline.sample_record()?;
+        let again = offline.plan(&record)?;
         assert!(!again.shown.changes, "{}", again.text);
         Ok(())
     };
@@ -515,17 +502,8 @@ mod tests {
     #[test]
     fn the_template_with_all_features_is_valid() {
         let document = template_with_all_features().to_string();
-        let template = Template::parse(document.as_bytes(), "Web").unwrap();
         let key = key().unwrap();
-        let pseudo = PseudoParameters {
-            region: "eu-west-1".into(),
-            account: "123456789012".into(),
-            partition: "aws".into(),
-            ..PseudoParameters::default()
-        };
-        let paper =
-            Paper::new(&key, &template, IndexMap::new(), pseudo, &ParameterSources::default(), Map::new())
-                .unwrap();
-        assert_eq!(paper.plan(&Record::new(&key)).unwrap().plan.steps().count(), 3);
+        let offline = OfflineStack::of_template(&key, document.as_bytes()).unwrap();
+        assert_eq!(offline.plan(&Record::new(&key)).unwrap().plan.steps().count(), 3);
     }
 }

@@ -4,12 +4,10 @@ use std::time::Instant;
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::Record;
-use cdkd_core::template::{ParameterSources, PseudoParameters, Template};
 use cdkd_core::{Error, Result};
-use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
 
-use crate::paper::{Paper, Planned};
+use crate::stack::{OfflineStack, Planned};
 
 /// The number of repetitions. The shortest time counts, because other processes on the machine can only make
 /// a run slower.
@@ -17,18 +15,6 @@ const ROUNDS: usize = 15;
 
 fn key() -> Result<RecordKey> {
     RecordKey::parse("Large", "eu-west-1")
-}
-
-fn pseudo() -> PseudoParameters {
-    PseudoParameters {
-        account: "123456789012".into(),
-        region: "eu-west-1".into(),
-        partition: "aws".into(),
-        url_suffix: "amazonaws.com".into(),
-        stack_name: "Large".into(),
-        stack_id: "arn:aws:cloudformation:eu-west-1:123456789012:stack/Large/1".into(),
-        notification_arns: Vec::new(),
-    }
 }
 
 /// Returns a template like that of a typical application, with 2 KB for each resource. Its functions, roles,
@@ -101,18 +87,11 @@ pub fn template(resources: usize, round: usize) -> Value {
 
 /// Parses a template and plans its deploy.
 fn plan(template: &[u8], record: &Record) -> Result<Planned> {
-    let key = key()?;
-    let template = Template::parse(template, key.stack.as_str())?;
-    let paper =
-        Paper::new(&key, &template, IndexMap::new(), pseudo(), &ParameterSources::default(), Map::new())?;
-    paper.plan(record)
+    OfflineStack::of_template(&key()?, template)?.plan(record)
 }
 
-/// Simulates the first deploy of a template and returns its record.
-fn deploy(template: &[u8]) -> Result<Record> {
-    let key = key()?;
-    let template = Template::parse(template, key.stack.as_str())?;
-    Paper::new(&key, &template, IndexMap::new(), pseudo(), &ParameterSources::default(), Map::new())?.deploy()
+fn sample_record(template: &[u8]) -> Result<Record> {
+    OfflineStack::of_template(&key()?, template)?.sample_record()
 }
 
 /// Measures plans and returns these fields:
@@ -128,7 +107,7 @@ fn deploy(template: &[u8]) -> Result<Record> {
 pub fn measure() -> Result<Value> {
     let bytes = |count: usize, round: usize| serde_json::to_vec(&template(count, round)).unwrap_or_default();
     let (small, large, other) = (bytes(50, 1), bytes(500, 1), bytes(500, 2));
-    let records = (deploy(&small)?, deploy(&large)?);
+    let records = (sample_record(&small)?, sample_record(&large)?);
     // The records are created before the measurement begins.
     let best_time = |template: &[u8], record: &Record, changes: bool| -> Result<f64> {
         let mut best = f64::MAX;
@@ -172,7 +151,7 @@ pub fn memory(template: &[u8], record: &[u8]) -> Result<Value> {
 /// Returns an error if the template is refused, which is a defect.
 pub fn documents() -> Result<(Vec<u8>, Vec<u8>)> {
     let template = serde_json::to_vec(&template(500, 1)).unwrap_or_default();
-    let record = deploy(&template)?.to_bytes();
+    let record = sample_record(&template)?.to_bytes();
     Ok((template, record))
 }
 
@@ -183,7 +162,7 @@ mod tests {
     #[test]
     fn a_plan_has_steps_only_for_resources_that_have_changed() {
         let bytes = |round: usize| serde_json::to_vec(&template(50, round)).unwrap();
-        let record = deploy(&bytes(1)).unwrap();
+        let record = sample_record(&bytes(1)).unwrap();
         let same = plan(&bytes(1), &record).unwrap();
         assert_eq!((same.plan.steps().count(), same.plan.unchanged), (0, 50), "{}", same.text);
         let changed = plan(&bytes(2), &record).unwrap();

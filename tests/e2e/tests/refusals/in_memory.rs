@@ -6,7 +6,7 @@ use cdkd_core::assembly::input::{DeployInput, DestroyInput, StackValues};
 use cdkd_core::assembly::source::{ZipBytes, open};
 use cdkd_core::state::Record;
 use cdkd_e2e::{App, Stack, check_hint};
-use cdkd_offline::paper::Paper;
+use cdkd_offline::stack::OfflineStack;
 use cdkd_test_support::{ACCOUNT, REGION};
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ fn plan(zip: &[u8], stacks: &[&str]) -> Result<()> {
         parameters: StackValues::default(),
     };
     for stack in &open(&ZipBytes::new(zip)?, request)?.stacks {
-        Paper::of(stack)?.plan(&Record::new(&stack.key()))?;
+        OfflineStack::of(stack)?.plan(&Record::new(&stack.key()))?;
     }
     Ok(())
 }

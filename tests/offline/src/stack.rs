@@ -1,0 +1,134 @@
+//! Plans a stack without an account. Other stacks have every value that it reads, and every lookup has an answer.
+
+use cdkd_core::assembly::SelectedStack;
+use cdkd_core::name::{Account, RecordKey};
+use cdkd_core::plan::{self, Plan, show};
+use cdkd_core::run::documents::config::StackConfig;
+use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
+use cdkd_core::state::Record;
+use cdkd_core::state::stack_id::placeholder_stack_id;
+use cdkd_core::template::{Imports, Lookup, LookupResult, Lookups, OutputRead, StackTree, ValueSources};
+use cdkd_core::value::Node;
+use cdkd_core::{Error, Result};
+
+/// Other stacks that have every export and every output.
+pub(crate) struct AllImports;
+
+impl Imports for AllImports {
+    fn import(&self, export: &str) -> Result<Node> {
+        Ok(Node::text(format!("export-{export}")))
+    }
+
+    fn output(&self, read: &OutputRead) -> Result<Node> {
+        Ok(Node::text(format!("output-{}", read.output)))
+    }
+}
+
+/// A plan in all of its forms.
+pub struct Planned {
+    pub plan: Plan,
+    /// The plan as JSON.
+    pub shown: show::StackView,
+    /// The plan as people see it.
+    pub text: String,
+}
+
+pub struct OfflineStack(BoundStack);
+
+impl OfflineStack {
+    /// Creates it from a stack of an assembly. A parameter without a value gets one that its declaration allows.
+    ///
+    /// # Errors
+    /// Returns the errors of the template and its nested templates.
+    pub fn of(stack: &SelectedStack) -> Result<Self> {
+        let mut config = StackConfig::new(&stack.key());
+        config.tags = stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
+        config.notification_arns.clone_from(&stack.notification_arns);
+        config.parameters.manifest.clone_from(&stack.parameters);
+        let nested = stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));
+        let documents = [(String::new(), stack.template.clone())].into_iter().chain(nested);
+        let mut inputs = StackInputs::new(config, documents.collect())?;
+        for (name, parameter) in &inputs.template.parameters {
+            if parameter.default.is_none() && !stack.parameters.contains_key(name) {
+                let allowed = parameter.allowed_values.as_ref().and_then(|all| all.first().cloned());
+                let token = parameter.no_echo.then(|| "{{resolve:secretsmanager:placeholder}}".to_owned());
+                let number = parameter.type_name.contains("Number").then(|| "1".to_owned());
+                let value = allowed.or(token).or(number).unwrap_or_else(|| "placeholder".to_owned());
+                inputs.config.parameters.run.insert(name.clone(), value);
+            }
+        }
+        Self::new(inputs, &stack.account)
+    }
+
+    /// Creates it from a template.
+    ///
+    /// # Errors
+    /// Returns the errors of the template.
+    pub fn of_template(key: &RecordKey, template: &[u8]) -> Result<Self> {
+        let inputs = StackInputs::new(StackConfig::new(key), [(String::new(), template.to_vec())].into())?;
+        Self::new(inputs, &"123456789012".parse()?)
+    }
+
+    fn new(inputs: StackInputs, account: &Account) -> Result<Self> {
+        let mut parameters = inputs.bind(&Record::new(&inputs.key))?;
+        let lookups = Lookups::default();
+        answering(&lookups, || parameters.fill(&inputs.template, &lookups))?;
+        let stack_id = placeholder_stack_id(account, &inputs.key);
+        let stack = Self(BoundStack::new(inputs, parameters, lookups, (account, &stack_id))?);
+        stack.check()?;
+        Ok(stack)
+    }
+
+    fn check(&self) -> Result<()> {
+        let tree = self.tree()?;
+        tree.check(ValueSources::nothing())?;
+        let types = tree.stacks().map(|(_, it)| plan::check_types(&it.key, &it.template, &it.conditions));
+        Error::all(types.filter_map(Result::err).collect())
+    }
+
+    pub(crate) const fn key(&self) -> &RecordKey {
+        &self.0.inputs.key
+    }
+
+    pub(crate) fn tree(&self) -> Result<StackTree<'_>> {
+        self.0.tree(|path| format!("{}-{path}", self.0.pseudo.stack_id))
+    }
+
+    /// Plans the deploy of the stack with this record.
+    ///
+    /// # Errors
+    /// Returns the errors with which the plan is refused.
+    pub fn plan(&self, record: &Record) -> Result<Planned> {
+        let tree = self.tree()?;
+        let plan = answering(&self.0.lookups, || plan::build(&tree, record, &AllImports, &[]))?;
+        let shown = show::view(&plan, &show::Around::default());
+        let text = show::text(std::slice::from_ref(&shown));
+        Ok(Planned { plan, shown, text })
+    }
+}
+
+/// Repeats an evaluation until it asks nothing new about the account.
+fn answering<T>(lookups: &Lookups, mut evaluate: impl FnMut() -> T) -> T {
+    loop {
+        let evaluated = evaluate();
+        let open = lookups.take_asked();
+        if open.is_empty() {
+            return evaluated;
+        }
+        lookups.extend(open.into_iter().map(|lookup| (lookup.clone(), answer(&lookup))));
+    }
+}
+
+fn answer(lookup: &Lookup) -> LookupResult {
+    match lookup {
+        Lookup::Zones(region) => {
+            LookupResult::List(["a", "b", "c"].map(|zone| format!("{region}{zone}")).into())
+        }
+        Lookup::All(name) | Lookup::Attribute { value: name, .. } => {
+            LookupResult::List(vec![format!("value-of-{name}")])
+        }
+        Lookup::Parameter(name) | Lookup::Token(name) => {
+            LookupResult::Text(format!("value-of-{name}").replace(['{', '}'], ""))
+        }
+    }
+}
