@@ -1,4 +1,4 @@
-//! `cargo xtask explore` explores the states of the protocol, the sequences of deploys, the histories, deaths and stops of whole
+//! `cargo xtask explore` explores the states of the protocol, the histories, deaths and stops of whole
 //! runs, and the edits of a CDK app that are too many for a test.
 
 use std::ffi::OsString;
@@ -37,7 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
         None => {}
     }
     workspace::run(workspace::cargo().args(["run", "--release", "--quiet", "--package", "cdkd-model"]))?;
-    workspace::run(workspace::cargo().args(["run", "--release", "--quiet", "--package", "cdkd-simulation"]))?;
+    histories(&["--about=lifecycle".into()])?;
     histories(&[])?;
     let mut runs = workspace::cargo();
     runs.args(["test", "--workspace", "--test", "e2e", "--", "--nocapture", "kills::", "stops::"]);

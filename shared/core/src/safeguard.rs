@@ -1,4 +1,4 @@
-//! The checks without which an invariant breaks. The simulations switch each one off, to show that they find the fault which it
+//! The checks without which an invariant breaks. The simulation switches each one off, to show that it finds the fault which it
 //! prevents. Nothing else does.
 
 use std::cell::Cell;
@@ -79,8 +79,7 @@ pub enum Safeguard {
 }
 
 impl Safeguard {
-    /// Those that the lifecycle of one stack's resources needs.
-    pub const OF_RESOURCES: [Self; 14] = [
+    pub const ALL: [Self; 32] = [
         Self::ProveOwnership,
         Self::CheckBeforeCreate,
         Self::KeepSharedResources,
@@ -95,10 +94,6 @@ impl Safeguard {
         Self::RetainOnRollback,
         Self::FreshNames,
         Self::Revive,
-    ];
-
-    /// Those that only whole runs of several stacks need.
-    pub const OF_RUNS: [Self; 18] = [
         Self::TraceImports,
         Self::ProtectEarlierValues,
         Self::ForgetEarlierValues,

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::app::{Edit, Slot, StackName, is_default};
 use crate::aws::faults::Fault;
+use crate::lifecycle::Change;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct History {
@@ -26,6 +27,9 @@ pub struct History {
     /// Whether the steps after the first only move queues, so that none may come or go.
     #[serde(default, rename = "onlyMoves")]
     pub only_moves: bool,
+    /// The family of resource types, if the history is about the [lifecycle](crate::lifecycle) of resources.
+    #[serde(default)]
+    pub family: Option<usize>,
     pub steps: Vec<Step>,
 }
 
@@ -39,6 +43,7 @@ impl fmt::Display for History {
             ("stacksPerWave", json!(self.stacks_per_wave)),
             ("abroad", json!(self.abroad)),
             ("onlyMoves", json!(self.only_moves.then_some(true))),
+            ("family", json!(self.family)),
         ];
         for (name, value) in settings.iter().filter(|(_, value)| !value.is_null()) {
             write!(f, " \"{name}\": {value},")?;
@@ -76,6 +81,8 @@ pub struct Overlap {
 pub enum Action {
     #[default]
     Nothing,
+    /// The only action of a history about the lifecycle of resources.
+    Change(Change),
     Deploy(Deploy),
     /// Saves the plan of a deploy.
     Plan(Deploy),

@@ -6,6 +6,7 @@ mod aws;
 mod check;
 mod generate;
 mod history;
+mod lifecycle;
 mod others;
 mod play;
 mod release;
@@ -23,6 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fmt, thread};
 
 use cdkd_core::safeguard::{self, Safeguard};
+use clap::ValueEnum;
 
 pub use crate::check::{Invariant, Violation};
 pub use crate::generate::Feature;
@@ -120,24 +122,35 @@ impl fmt::Display for Counterexample {
     }
 }
 
+/// What histories are about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Subject {
+    /// Two apps, and all that people do with them
+    #[default]
+    Apps,
+    /// Queues that only move between two stacks
+    Moves,
+    /// Resources of many types, whose requests fail in all ways
+    Lifecycle,
+}
+
 /// How a search differs from the ordinary one.
 #[derive(Clone, Debug, Default)]
 pub struct Search {
     /// What the histories leave out.
     pub without: Vec<Feature>,
     pub switched_off: Option<Safeguard>,
-    /// Whether the histories only move queues between two stacks.
-    pub only_moves: bool,
+    pub subject: Subject,
     /// Whether it plays all histories. Otherwise it ends soon after the first that fails.
     pub goes_on: bool,
 }
 
 impl Search {
     pub fn history(&self, seed: u64) -> History {
-        let history = if self.only_moves {
-            generate::moves::history(seed)
-        } else {
-            generate::history(seed, &self.without)
+        let history = match self.subject {
+            Subject::Apps => generate::history(seed, &self.without),
+            Subject::Moves => generate::moves::history(seed),
+            Subject::Lifecycle => lifecycle::generate::history(seed),
         };
         History { switched_off: self.switched_off, ..history }
     }

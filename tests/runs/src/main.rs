@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use cdkd_core::safeguard::Safeguard;
-use cdkd_runs::{Counterexample, Feature, History, Search, search};
+use cdkd_runs::{Counterexample, Feature, History, Search, Subject, search};
 use clap::Parser;
 
 /// Plays histories of whole runs against AWS in memory, and shrinks the first that fails
@@ -23,9 +23,9 @@ struct Arguments {
     /// What the histories leave out
     #[arg(long, value_delimiter = ',')]
     without: Vec<Feature>,
-    /// Plays short histories that only move queues between two stacks
-    #[arg(long, conflicts_with = "without")]
-    only_moves: bool,
+    /// What the histories are about
+    #[arg(long, value_enum, default_value_t, conflicts_with = "without")]
+    about: Subject,
     /// A safeguard to do without, such as `trace-imports`, to see a history fail
     #[arg(long, value_name = "SAFEGUARD", value_parser = safeguard)]
     switch_off: Option<Safeguard>,
@@ -50,9 +50,9 @@ fn tell(history: &History) -> ExitCode {
 }
 
 fn main() -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let Arguments { histories, seed, without, only_moves, switch_off, keep_going, case, tell: only_tells } =
+    let Arguments { histories, seed, without, about, switch_off, keep_going, case, tell: only_tells } =
         Arguments::parse();
-    let how = Search { without, switched_off: switch_off, only_moves, goes_on: keep_going };
+    let how = Search { without, switched_off: switch_off, subject: about, goes_on: keep_going };
     if let Some(file) = case {
         let text = std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         return Ok(tell(&serde_json::from_value(serde_json::from_slice(&text)?)?));

@@ -19,7 +19,7 @@ use crate::others::{self, Addition};
 use crate::rollback::Past;
 use crate::run::{Command, Intent, Run, Settings};
 use crate::synthesis::{self, TAG, WORD};
-use crate::{Coverage, release, runtime};
+use crate::{Coverage, lifecycle, release, runtime};
 
 const DAY: Duration = Duration::from_hours(25);
 
@@ -44,6 +44,9 @@ struct Player<'a> {
 
 /// Plays the steps, and with `finishes` also looks for a dead end after them.
 pub async fn play(account: &Account, history: &History, finishes: bool) -> Result<Coverage, Violation> {
+    if let Some(family) = history.family {
+        return Box::pin(lifecycle::play::play(account, history, family)).await;
+    }
     let coverage = Coverage { histories: 1, ..Coverage::default() };
     let mut player = Player {
         account,
@@ -190,7 +193,7 @@ impl Player<'_> {
         {
             saved.is_outdated = Some(true);
         }
-        self.note_past(runs)?;
+        self.note_past(runs);
         let reason = self.checker.check(self.account, runs)?;
         runtime::sleep(Duration::from_secs(fastrand::u64(1..20))).await;
         Ok(reason)
@@ -205,7 +208,7 @@ impl Player<'_> {
             intent.filter(|_| !stacks.is_empty()).map(|intent| Intent { stacks, ..intent })
         };
         Ok(match action {
-            Action::Nothing => None,
+            Action::Nothing | Action::Change(_) => None,
             Action::Deploy(deploy) => {
                 let intent = self.deploy(deploy);
                 self.previewed(intent, deploy.is_planned && !deploy.options.publish_only).await?
@@ -444,6 +447,8 @@ impl Player<'_> {
         }
         let parameter = deploy.parameter.map(|number| format!("p{number}"));
         let moves = deploy.moves_equal || !mapping.is_empty();
+        let may_be_renamed =
+            deploy.moves_equal && deploy.is_named && stacks.iter().any(|it| !view.stack(*it).has_record);
         let input = json!({
             "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
             "parameters": parameter.as_ref().map(|word| json!({ "*": { WORD: word } })),
@@ -468,7 +473,8 @@ impl Player<'_> {
                 .copied()
                 .filter(|it| {
                     stacks.iter().any(|own| view.are_partners(*it, *own))
-                        || (deploy.prunes || moves && empty.contains(it)) && view.stack(*it).has_record
+                        || (deploy.prunes || may_be_renamed || moves && empty.contains(it))
+                            && view.stack(*it).has_record
                 })
                 .collect(),
             absent,

@@ -7,10 +7,11 @@ use std::path::Path;
 
 use cdkd_core::input::{Form, forms};
 use cdkd_core::safeguard::Safeguard;
-use cdkd_runs::{History, Search, search};
+use cdkd_runs::{History, Search, Subject, search};
 
 const HISTORIES: u64 = 200;
 const HISTORIES_OF_MOVES: u64 = 100;
+const HISTORIES_OF_LIFECYCLES: u64 = 400;
 
 /// The state machines and functions that change stacks or their storage, with their inputs.
 const INPUTS: [(&str, Form); 7] = [
@@ -74,11 +75,28 @@ fn e48_e50_e51_all_invariants_hold_whatever_options_meet() {
 
 #[test]
 fn p33_a_moved_resource_has_exactly_one_owner_wherever_a_run_ends() {
-    let (coverage, found) = search(0..HISTORIES_OF_MOVES, &Search { only_moves: true, ..Search::default() });
+    let (coverage, found) =
+        search(0..HISTORIES_OF_MOVES, &Search { subject: Subject::Moves, ..Search::default() });
     if let Some(first) = found.first() {
         panic!("{}", first.shrunk());
     }
     for end in ["Deploy succeeded", "Deploy stopped", "Deploy ProvisioningFailed"] {
+        assert!(
+            coverage.ends.get(end).is_some_and(|runs| *runs >= 5),
+            "few runs end as `{end}`: {:?}",
+            coverage.ends
+        );
+    }
+}
+
+#[test]
+fn p2_p11_p32_the_invariants_of_the_lifecycle_hold() {
+    let (coverage, found) =
+        search(0..HISTORIES_OF_LIFECYCLES, &Search { subject: Subject::Lifecycle, ..Search::default() });
+    if let Some(first) = found.first() {
+        panic!("{}", first.shrunk());
+    }
+    for end in ["deployed", "destroyed", "rolledBack", "failed", "deletesPending", "stopped", "refused"] {
         assert!(
             coverage.ends.get(end).is_some_and(|runs| *runs >= 5),
             "few runs end as `{end}`: {:?}",
@@ -110,5 +128,5 @@ fn each_safeguard_is_needed() {
         history.with_all_safeguards().play().unwrap_or_else(|why| panic!("{name}: {why}"));
     }
     let lacks_case = |safeguard: &Safeguard| cases.iter().all(|(_, it)| it.switched_off != Some(*safeguard));
-    assert_eq!(Safeguard::OF_RUNS.into_iter().filter(lacks_case).collect::<Vec<_>>(), []);
+    assert_eq!(Safeguard::ALL.into_iter().filter(lacks_case).collect::<Vec<_>>(), []);
 }

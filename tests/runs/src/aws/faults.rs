@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::account;
 use super::lambda::Caller;
+use crate::app::is_default;
 use crate::runtime;
 
 /// The kinds of requests. Each is counted by itself, so that faults meet the rare ones too.
@@ -36,6 +37,10 @@ pub enum Mishap {
     Unavailable,
     /// The request takes effect, and its response is lost.
     Unanswered,
+    /// The handler of a request fails, and has changed nothing.
+    FailsEarly,
+    /// The handler fails after a part of the effect.
+    FailsMidway,
     /// The request takes effect, and Cloud Control then reports that it has failed. The response of another service is lost.
     FailsLate,
     /// The service asks for fewer requests, and this one has no effect.
@@ -48,6 +53,44 @@ pub enum Mishap {
     Killed,
 }
 
+/// The code with which a handler fails.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HandlerError {
+    #[default]
+    GeneralServiceException,
+    AccessDenied,
+    InvalidRequest,
+    NotUpdatable,
+    Throttling,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    Early,
+    Midway,
+    Late,
+}
+
+/// How the handler of a request is to fail.
+#[derive(Clone, Copy, Debug)]
+pub struct Failing {
+    pub moment: Moment,
+    error: HandlerError,
+}
+
+impl Failing {
+    /// Only an update of Cloud Control can fail with `NotUpdatable`.
+    pub const fn code(self, is_update: bool) -> &'static str {
+        match self.error {
+            HandlerError::GeneralServiceException => "GeneralServiceException",
+            HandlerError::AccessDenied => "AccessDenied",
+            HandlerError::NotUpdatable if is_update => "NotUpdatable",
+            HandlerError::NotUpdatable | HandlerError::InvalidRequest => "InvalidRequest",
+            HandlerError::Throttling => "Throttling",
+        }
+    }
+}
+
 /// What goes wrong at the request of a kind that has this number, counted from 0 in each step of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -55,6 +98,8 @@ pub struct Fault {
     pub on: Target,
     pub at: u32,
     pub mishap: Mishap,
+    #[serde(skip_serializing_if = "is_default")]
+    pub code: HandlerError,
 }
 
 #[derive(Default)]
@@ -63,8 +108,8 @@ pub struct Faults {
     counts: BTreeMap<Target, u32>,
     /// The mishaps that have happened.
     pub happened: Vec<Mishap>,
-    /// Whether the current request is to fail after its effect. The service that reports this resets it.
-    pub fails_late: bool,
+    /// How the current request is to fail. The service that reports this takes it.
+    pub failing: Option<Failing>,
 }
 
 impl Faults {
@@ -72,12 +117,12 @@ impl Faults {
         Self { planned: planned.to_vec(), ..Self::default() }
     }
 
-    fn next(&mut self, on: Target) -> Option<Mishap> {
+    fn next(&mut self, on: Target) -> Option<Fault> {
         let count = self.counts.entry(on).or_default();
         let at = std::mem::replace(count, *count + 1);
-        let mishap = self.planned.iter().find(|fault| (fault.on, fault.at) == (on, at))?.mishap;
-        self.happened.push(mishap);
-        Some(mishap)
+        let fault = *self.planned.iter().find(|fault| (fault.on, fault.at) == (on, at))?;
+        self.happened.push(fault.mishap);
+        Some(fault)
     }
 }
 
@@ -96,8 +141,8 @@ pub async fn serve<T>(
     runtime::sleep(Duration::from_millis(latency)).await;
     let account = account();
     let found = caller.and_then(|caller| Some((caller, account.faults.borrow_mut().next(target)?)));
-    let Some((caller, mishap)) = found else { return effect() };
-    account.tell(|| format!("    FAULT {mishap:?}: {}", what()));
+    let Some((caller, Fault { mishap, code, .. })) = found else { return effect() };
+    account.tell(|| format!("    FAULT {mishap:?} {code:?}: {}", what()));
     let unavailable = || failure(503, "ServiceUnavailable", "a fault of the history");
     match mishap {
         // Without the permission to read, cdkd takes some things for missing, as its documentation says.
@@ -108,9 +153,15 @@ pub async fn serve<T>(
         Mishap::Throttled => return Err(failure(400, "ThrottlingException", "Rate exceeded")),
         _ => {}
     }
-    account.faults.borrow_mut().fails_late = mishap == Mishap::FailsLate;
+    let moment = match mishap {
+        Mishap::FailsEarly => Some(Moment::Early),
+        Mishap::FailsMidway => Some(Moment::Midway),
+        Mishap::FailsLate => Some(Moment::Late),
+        _ => None,
+    };
+    account.faults.borrow_mut().failing = moment.map(|moment| Failing { moment, error: code });
     let done = effect();
-    if std::mem::take(&mut account.faults.borrow_mut().fails_late) {
+    if account.faults.borrow_mut().failing.take().is_some() {
         return Err(unavailable());
     }
     if let (Mishap::Stopped | Mishap::Killed, Some(execution)) = (mishap, &caller.execution) {

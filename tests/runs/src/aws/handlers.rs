@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 use super::cloud::{Actor, CUSTOM, Change, Operation, Refusal, text};
 use super::faults::failure;
 use super::{Account, http};
+use crate::lifecycle::api::handler;
+use crate::lifecycle::types::HANDLER;
 
 /// The role with which handlers act.
 pub const ROLE: &str = "handler";
@@ -20,8 +22,11 @@ pub struct Responses(BTreeMap<String, Value>);
 
 pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, Failure> {
     let actor = Actor { role: ROLE.to_owned(), ..actor.clone() };
-    let mut cloud = account.cloud.borrow_mut();
     let function = text(event, "ServiceToken").rsplit(':').next().unwrap_or_default();
+    if function == HANDLER {
+        return Ok(respond(account, event, || handler::handle(account, &actor, event)));
+    }
+    let mut cloud = account.cloud.borrow_mut();
     let id = text(event, "PhysicalResourceId").to_owned();
     let operation = match text(event, "RequestType") {
         "Create" => Operation::Create,
@@ -53,10 +58,15 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
             Err(why) => json!({ "Status": "FAILED", "PhysicalResourceId": id, "Reason": format!("{why:?}") }),
         }
     };
+    Ok(respond(account, event, carry_out))
+}
+
+/// Writes the response to an event, and returns the result of the invocation.
+fn respond(account: &Account, event: &Value, carry_out: impl FnOnce() -> Value) -> Value {
     let mut responses = account.responses.borrow_mut();
     let response = responses.0.entry(text(event, "RequestId").to_owned()).or_insert_with(carry_out);
     let (path, _) = http::path_and_query(text(event, "ResponseURL"));
     let (bucket, key) = path.split_once('/').unwrap_or_default();
     account.s3.borrow_mut().write(bucket, key, response.to_string().into_bytes(), None);
-    Ok(json!({}))
+    json!({})
 }

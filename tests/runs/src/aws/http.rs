@@ -20,6 +20,7 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::http::StatusCode;
 use aws_smithy_types::body::SdkBody;
 use cdkd_aws::store::s3::Read;
+use cdkd_core::provider::single_resource_stack::is_name;
 use cdkd_http::Failure;
 use futures::channel::oneshot;
 use serde_json::{Value, json};
@@ -28,7 +29,11 @@ use super::cloud::{Actor, text};
 use super::faults::{self, Target};
 use super::lambda::{self, Caller};
 use super::services::{self, unknown};
-use super::{ACCOUNT, Account, REGION, SECRET, account, cloudformation, functions, handlers, reviewer};
+use super::{
+    ACCOUNT, Account, REGION, SECRET, account, cloud_control, cloudformation, functions, handlers, parsed,
+    reviewer,
+};
+use crate::lifecycle::api;
 use crate::runtime;
 
 /// With an address in the place of a name, the SDK writes the bucket into the path. Nothing connects to it.
@@ -103,6 +108,33 @@ fn form(text: &[u8]) -> Form {
     form_urlencoded::parse(text).into_owned().collect()
 }
 
+/// Returns the parameters of a request as JSON has them.
+fn nested(form: &Form) -> Value {
+    let mut input = json!({});
+    for (name, value) in form.iter().filter(|(name, _)| !["Action", "Version"].contains(&name.as_str())) {
+        let value = value
+            .parse::<u64>()
+            .ok()
+            .filter(|_| name.ends_with("Duration"))
+            .map_or_else(|| json!(value), Value::from);
+        match name.split('.').collect::<Vec<_>>()[..] {
+            [_, "entry", _, "key"] => {}
+            [map, "entry", number, "value"] => {
+                input[map][&form[&format!("{map}.entry.{number}.key")]] = value;
+            }
+            [list, "member", number, ref field @ ..] => {
+                let mut items = input[list].as_array().cloned().unwrap_or_default();
+                let at = parsed::<usize>(number) - 1;
+                items.resize(items.len().max(at + 1), Value::Null);
+                *field.iter().fold(&mut items[at], |item, field| &mut item[*field]) = value;
+                input[list] = items.into();
+            }
+            _ => input[name] = value,
+        }
+    }
+    input
+}
+
 fn decoded(text: &str) -> String {
     form(text.replace('+', "%2B").replace('=', "%3D").as_bytes()).into_keys().next().unwrap_or_default()
 }
@@ -150,7 +182,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             response(200, account.reviewer.borrow_mut().answer(&event).to_string(), &[])
         }
         "ec2" => response(200, super::ec2::answer(&form(body)), &[]),
-        "sns" => {
+        "sns" if body.starts_with(b"Action=Publish") => {
             response(200, xml(&json!({ "PublishResponse": { "PublishResult": { "MessageId": "1" } } })), &[])
         }
         "lambda"
@@ -183,16 +215,23 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                 Err(error) => response(200, error.cause, &[("x-amz-function-error", "Unhandled")]),
             }
         }
-        "cloudformation" | "sts" => {
+        "cloudformation" | "iam" | "sns" | "sts" => {
             let form = form(body);
             let action = form["Action"].as_str();
-            let target = if service == "sts" || cdkd_http::needs_result(action) {
-                Target::Read
-            } else {
-                Target::Stack
+            let is_single_resource =
+                form.get("StackName").is_some_and(|it| is_name(cloudformation::name_of(it)));
+            let target = match service {
+                "iam" | "sns" => Target::Resource,
+                _ if service == "sts" || cdkd_http::needs_result(action) => Target::Read,
+                _ if is_single_resource => Target::Resource,
+                _ => Target::Stack,
             };
             let effect = || match service {
                 "sts" => Ok(sts(action, &form)),
+                "iam" | "sns" => {
+                    api::services::answer(&account, &actor(role), (service, action), nested(&form))
+                }
+                _ if is_single_resource => api::stacks::answer(&account, &actor(role), &form),
                 _ => cloudformation::api::answer(&account, &form, caller.is_some()),
             };
             match faults::serve(caller, (target, || action.to_owned()), effect).await {
@@ -209,13 +248,26 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             let input: Value = serde_json::from_slice(body).unwrap_or_default();
             let role = input["RoleArn"].as_str().and_then(|arn| arn.rsplit('/').next()).unwrap_or(role);
             let actor = actor(role);
+            let has_things = account.things.are_in_use.get();
             let target = match service {
+                "kms" | "logs" => Target::Resource,
+                _ if has_things && action == "GetResource" => Target::Resource,
                 _ if cdkd_http::needs_result(action) => Target::Read,
                 "states" => Target::Write,
                 _ => Target::Resource,
             };
             let effect = || match service {
-                "cloudcontrolapi" => services::cloud_control(&account, &actor, action, &input),
+                "cloudcontrolapi" if has_things => cloud_control::answer(
+                    &account,
+                    &mut *account.things.cloud.borrow_mut(),
+                    &actor,
+                    action,
+                    &input,
+                ),
+                "cloudcontrolapi" => {
+                    cloud_control::answer(&account, &mut *account.cloud.borrow_mut(), &actor, action, &input)
+                }
+                "kms" | "logs" => api::services::answer(&account, &actor, (service, action), input.clone()),
                 "sqs" => services::sqs(&mut account.cloud.borrow_mut(), &actor, action, &input),
                 "secretsmanager" => services::secrets_manager(action, &input),
                 "ssm" => services::parameter_store(&account.cloud.borrow(), action, &input),

@@ -43,6 +43,14 @@ impl Caller {
 
 type Clients = (Rc<Aws>, Rc<Settings>);
 
+/// How the installation differs from the default one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tuning {
+    pub no_service_calls: bool,
+    /// Whether `provision` has less time than the requests of a stack take.
+    pub has_short_slices: bool,
+}
+
 #[derive(Default)]
 pub struct Lambda {
     /// The clients of each function that has been invoked.
@@ -54,6 +62,7 @@ pub struct Lambda {
     /// See [`crate::History::stacks_per_wave`].
     pub stacks_per_wave: Cell<Option<usize>>,
     rules: RefCell<Rules>,
+    tuning: Cell<Tuning>,
 }
 
 impl Lambda {
@@ -65,6 +74,16 @@ impl Lambda {
     pub fn set_rules(&self, rules: Rules) {
         self.rules.replace(rules);
         self.processes.take();
+    }
+
+    pub const fn tuning(&self) -> Tuning {
+        self.tuning.get()
+    }
+
+    pub fn tune(&self, tuning: Tuning) {
+        if self.tuning.replace(tuning).no_service_calls != tuning.no_service_calls {
+            self.processes.take();
+        }
     }
 
     /// Waits until no function is at work.
@@ -88,7 +107,7 @@ impl Lambda {
                 stack_roles: Vec::from_iter(
                     ["provision", "read-assembly"].contains(&function).then(|| role_arn("team-*")),
                 ),
-                service_calls: true,
+                service_calls: !self.tuning().no_service_calls,
                 permission_delay: Duration::from_secs(10),
                 image_builder: None,
                 own_asset_storage: Vec::new(),
@@ -126,8 +145,9 @@ fn handle(
     }
 }
 
-fn time_limit(function: &str) -> u16 {
+fn time_limit(function: &str, tuning: Tuning) -> u16 {
     match function {
+        "provision" if tuning.has_short_slices => 10,
         "read-assembly" | "rebuild-index" | "resolve" | "rewrite-template" | "save-state"
         | "strong-ref-scan" => 60,
         _ => 300,
@@ -156,7 +176,7 @@ pub async fn invoke(function: &str, payload: Value, execution: Option<&str>) -> 
     };
     lambda.invocations.set(lambda.invocations.get() + 1);
     lambda.running.set(lambda.running.get() + 1);
-    let limit = time_limit(function);
+    let limit = time_limit(function, lambda.tuning());
     let deadline = runtime::now() + i64::from(limit) * 1000;
     let invocation =
         Invocation::new(lambda.clients(function), deadline, lambda.invocations.get().to_string());

@@ -3,6 +3,7 @@
 //! The functions get [`s3`] in the place of the SDK for their documents. All other requests pass the SDK, and end in [`http`].
 
 pub mod cloud;
+pub mod cloud_control;
 pub mod cloudformation;
 mod ec2;
 pub mod faults;
@@ -12,7 +13,7 @@ pub mod http;
 pub mod lambda;
 pub mod reviewer;
 pub mod s3;
-mod services;
+pub mod services;
 pub mod step_functions;
 
 use std::cell::{Cell, RefCell};
@@ -22,6 +23,7 @@ use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::table::Storage;
 
 use crate::app::StackName;
+use crate::lifecycle::api::Things;
 use crate::runtime;
 
 pub const ACCOUNT: &str = "123456789012";
@@ -72,7 +74,8 @@ pub struct Account {
     pub s3: RefCell<s3::Buckets>,
     pub cloud: RefCell<cloud::Cloud>,
     pub cloudformation: RefCell<cloudformation::Stacks>,
-    pub cloud_control: RefCell<services::Requests>,
+    pub cloud_control: RefCell<cloud_control::Requests>,
+    pub things: Things,
     pub responses: RefCell<handlers::Responses>,
     /// The stack that is in the second region.
     pub abroad: Cell<Option<StackName>>,

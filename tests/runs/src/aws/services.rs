@@ -1,19 +1,13 @@
-//! The services with the protocol AWS JSON: Cloud Control, SQS, Parameter Store, Secrets Manager and ECR.
-
-use std::collections::BTreeMap;
+//! The services with the protocol AWS JSON: the handlers behind Cloud Control, SQS, Parameter Store, Secrets Manager and ECR.
 
 use cdkd_core::services::patched;
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
 
-use super::cloud::{Actor, Cloud, QUEUE, Refusal, queue_url, text};
-use super::faults::failure;
-use super::{ACCOUNT, Account, LEAKED, SECRET};
-use crate::runtime;
-
-/// The requests that Cloud Control has accepted, each as its last event, by their client tokens.
-#[derive(Default)]
-pub struct Requests(BTreeMap<String, Value>);
+use super::cloud::{Actor, Cloud, Operation, QUEUE, Refusal, queue_url, text};
+use super::cloud_control::{Call, Ended, ResourceHandlers};
+use super::faults::{Failing, failure};
+use super::{ACCOUNT, LEAKED, SECRET};
 
 pub fn unknown(action: &str) -> ! {
     panic!("the simulation does not know the action `{action}`")
@@ -24,75 +18,34 @@ pub fn denial(actor: &Actor) -> String {
     format!("User: arn:aws:sts::{ACCOUNT}:assumed-role/{}/cdkd is not authorized", actor.role)
 }
 
-fn document(input: &Value, name: &str) -> Value {
-    serde_json::from_str(text(input, name)).unwrap_or_default()
-}
-
-pub fn cloud_control(
-    account: &Account,
-    actor: &Actor,
-    action: &str,
-    input: &Value,
-) -> Result<Value, Failure> {
-    let (mut cloud, mut requests) = (account.cloud.borrow_mut(), account.cloud_control.borrow_mut());
-    let (id, type_name, token) =
-        (text(input, "Identifier"), text(input, "TypeName"), text(input, "ClientToken"));
-    let not_found = || failure(404, "ResourceNotFoundException", "The resource does not exist.");
-    let (operation, done) = match action {
-        "GetResource" => {
-            let model = cloud.resources.get(id).ok_or_else(not_found)?.model(id);
-            return Ok(
-                json!({ "ResourceDescription": { "Identifier": id, "Properties": model.to_string() } }),
-            );
-        }
-        "GetResourceRequestStatus" => {
-            return Ok(json!({ "ProgressEvent": requests.0.get(text(input, "RequestToken")) }));
-        }
-        "ListResourceRequests" => {
-            let deletes: Vec<_> =
-                requests.0.values().filter(|event| event["Operation"] == "DELETE").collect();
-            return Ok(json!({ "ResourceRequestStatusSummaries": deletes }));
-        }
-        _ if requests.0.contains_key(token) => return Ok(json!({ "ProgressEvent": requests.0[token] })),
-        "CreateResource" => ("CREATE", cloud.create(actor, type_name, document(input, "DesiredState"))),
-        "UpdateResource" => {
-            let patch =
-                |properties: &mut Value| *properties = patched(properties, &document(input, "PatchDocument"));
-            match cloud.update(actor, id, patch) {
-                Err(Refusal::NotFound) => return Err(not_found()),
-                done => ("UPDATE", done.map(|()| id.to_owned())),
-            }
-        }
-        "DeleteResource" => ("DELETE", cloud.delete(actor, id).map(|()| id.to_owned())),
-        _ => unknown(action),
-    };
-    let mut event = json!({
-        "TypeName": type_name, "RequestToken": token, "Operation": operation, "OperationStatus": "IN_PROGRESS",
-        "EventTime": runtime::now() / 1000, "Identifier": done.as_deref().ok().or(input["Identifier"].as_str()),
-    });
-    let accepted = event.clone();
-    match done {
-        Ok(_) if std::mem::take(&mut account.faults.borrow_mut().fails_late) => {
-            event["OperationStatus"] = json!("FAILED");
-            event["ErrorCode"] = json!("GeneralServiceException");
-            event["StatusMessage"] = json!("a fault of the history");
-        }
-        Ok(_) => event["OperationStatus"] = json!("SUCCESS"),
-        Err(refusal) => {
-            let code = if matches!(refusal, Refusal::NoAsset | Refusal::InUse) {
-                Refusal::InvalidRequest
-            } else {
-                refusal
-            };
-            event["OperationStatus"] = json!("FAILED");
-            event["ErrorCode"] = json!(format!("{code:?}"));
-            // AWS repeats what it was sent.
-            let why = if refusal == Refusal::AccessDenied { denial(actor) } else { format!("{refusal:?}") };
-            event["StatusMessage"] = json!(format!("{why}: {}", text(input, "DesiredState")));
-        }
+impl ResourceHandlers for Cloud {
+    fn read(&self, _: &str, identifier: &str) -> Option<Value> {
+        Some(self.resources.get(identifier)?.model(identifier))
     }
-    requests.0.insert(token.to_owned(), event);
-    Ok(json!({ "ProgressEvent": accepted }))
+
+    /// These types fail only after their effect.
+    fn handle(&mut self, actor: &Actor, call: &Call<'_>, failing: Option<Failing>) -> Ended {
+        let Call { operation, type_name, identifier: id, document } = call;
+        let done = match operation {
+            Operation::Create => self.create(actor, type_name, document.clone()),
+            Operation::Update => {
+                self.update(actor, id, |it| *it = patched(it, document)).map(|()| (*id).to_owned())
+            }
+            Operation::Delete => self.delete(actor, id).map(|()| (*id).to_owned()),
+        };
+        let error = match done {
+            Ok(_) => failing.map(|it| (it.code(false).to_owned(), "a fault of the history".to_owned())),
+            Err(refusal) => {
+                let is_invalid = matches!(refusal, Refusal::NoAsset | Refusal::InUse);
+                let code = if is_invalid { Refusal::InvalidRequest } else { refusal };
+                let why =
+                    if refusal == Refusal::AccessDenied { denial(actor) } else { format!("{refusal:?}") };
+                // AWS repeats what it was sent.
+                Some((format!("{code:?}"), format!("{why}: {document}")))
+            }
+        };
+        Ended { identifier: done.ok(), error }
+    }
 }
 
 fn tag_list(tags: impl IntoIterator<Item = (String, Value)>) -> Value {

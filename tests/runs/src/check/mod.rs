@@ -276,6 +276,7 @@ impl Checker {
         scene.check_reads()?;
         scene.check_leaving()?;
         scene.check_plans()?;
+        scene.check_aims()?;
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));

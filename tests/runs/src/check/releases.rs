@@ -1,9 +1,9 @@
-//! The runs that have changed each stack, from which the checker tells whether a rollback may be refused. `docs/history.md` has the
+//! The runs that have changed each stack, from which the checker tells what a rollback has to do, and whether it may be refused. `docs/history.md` has the
 //! limits that it follows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Scene;
+use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, Stack, StackName, app_of};
 use crate::aws::lambda::KEPT_REVISIONS;
 use crate::run::{Command, Intent, Run};
@@ -25,10 +25,15 @@ struct Release {
     may_be_first: bool,
     /// Whether the revision that it has found may be missing.
     may_lack_revision: bool,
+    /// The versions that it may have found, each with the value of the parameter unless that may be any.
+    found: Vec<(Option<usize>, Option<String>)>,
     has_imported: bool,
     /// The stacks from which resources may have moved in.
     sources: BTreeSet<StackName>,
 }
+
+/// A version of a stack, with the value of its parameter.
+type Aim<'a> = (usize, &'a str);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Releases {
@@ -145,6 +150,18 @@ impl Undoing<'_> {
         self.undone.get(&stack).is_some_and(|releases| firsts(releases).any(|it| it.may_be_first))
     }
 
+    /// Whether a rollback gives a stack what that had before. `aim` is the version with the value of the parameter, or `None` if the
+    /// stack is destroyed. `now` is what it has.
+    fn allows(&self, stack: StackName, aim: Option<Aim<'_>>, now: Option<Aim<'_>>) -> bool {
+        let releases = self.undone.get(&stack).copied().unwrap_or_default();
+        if aim == now && releases.iter().all(|it| !it.is_certain) {
+            return true;
+        }
+        let Some((version, word)) = aim else { return self.may_destroy(stack) };
+        let mut found = firsts(releases).flat_map(|it| &it.found);
+        found.any(|(had, with)| *had == Some(version) && with.as_deref().is_none_or(|it| it == word))
+    }
+
     pub fn may_be_impossible(&self) -> bool {
         let is_new_or_untouched = |(stack, releases): (&StackName, &&[Release])| {
             self.may_destroy(*stack) || releases.iter().all(|it| !it.is_certain)
@@ -172,6 +189,29 @@ impl Undoing<'_> {
 }
 
 impl Scene<'_> {
+    /// Checks that a rollback has set out to give all stacks what they had before a run that its input may mean.
+    pub(super) fn check_aims(&self) -> Checked {
+        let [Run { intent, .. }] = self.runs else { return Ok(()) };
+        if !intent.is_rollback() || intent.stacks.is_empty() && intent.former.is_empty() {
+            return Ok(());
+        }
+        let now = |stack: StackName| {
+            let seen = self.before.stack(stack);
+            Some((seen.version?, seen.parameter.as_str()))
+        };
+        let aim = |stack: StackName| match intent.versions.get(&stack) {
+            Some(version) => Some((*version, intent.restored[&stack].as_str())),
+            None => now(stack).filter(|_| !intent.former.contains(&stack)),
+        };
+        let (undoings, _) = self.checker.releases.undoings(intent);
+        let is_meant =
+            |undoing: &Undoing<'_>| STACKS.into_iter().all(|it| undoing.allows(it, aim(it), now(it)));
+        let what = (Invariant::RolledBackMeansAsBefore, "a rollback aims at other stacks or releases");
+        ensure(undoings.iter().any(is_meant), what, || {
+            format!("{:?} become {:?}", STACKS.map(now), STACKS.map(aim))
+        })
+    }
+
     pub(super) fn releases_after(&self) -> Releases {
         let mut all = self.checker.releases.clone();
         all.time += 1;
@@ -236,7 +276,12 @@ impl Scene<'_> {
                 && (intent.moves && members.contains(other) && self.checker.traces(*other).any(shares)
                     || self.before.are_partners(stack, *other))
         };
+        let mut found = vec![(before.version, Some(before.parameter.clone()))];
+        for other in self.runs.iter().filter(|other| other.execution != run.execution) {
+            found.extend(other.intent.versions.get(&stack).map(|version| (Some(*version), None)));
+        }
         Some(Release {
+            found,
             run: run.name().to_owned(),
             time,
             author: (is_deploy && is_chosen && !intent.is_rollback())

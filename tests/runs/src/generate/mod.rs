@@ -538,7 +538,7 @@ impl Generator {
             let of_resources =
                 [FailsLate, FailsLate, Throttled].into_iter().filter(|_| on == Target::Resource);
             let mishap = self.pick(anywhere.into_iter().chain(of_resources))?;
-            Some(Fault { on, at: self.random.u32(..most), mishap })
+            Some(Fault { on, at: self.random.u32(..most), mishap, ..Fault::default() })
         };
         (0..count).filter_map(fault).collect()
     }

@@ -55,8 +55,8 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// Checks rollbacks against the past, and adds the runs to it. The checker has not seen them yet.
-    pub(super) fn note_past(&mut self, runs: &[Run]) -> Result<(), Violation> {
+    /// Adds runs to the past. The checker has not seen them yet.
+    pub(super) fn note_past(&mut self, runs: &[Run]) {
         for run in runs {
             let intent = &run.intent;
             self.has_odd_revisions |=
@@ -73,12 +73,8 @@ impl Player<'_> {
                 };
                 self.may_expire.extend(intent.stacks.iter().filter(is_new));
             }
-            if intent.is_rollback() && runs.len() == 1 {
-                self.past.check(run)?;
-            }
         }
-        self.past.note(runs, &self.checker.view);
-        Ok(())
+        self.past.note(runs);
     }
 
     pub(super) fn set_rule(&mut self, rule: Option<(Rule, StackName)>) {

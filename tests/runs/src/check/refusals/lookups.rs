@@ -72,11 +72,6 @@ impl PlannedStacks<'_> {
         self.switches().any(|[_, then]| then.is_none())
     }
 
-    /// Whether the run creates a switch that one of its stacks reads.
-    pub(super) fn creates_switch(&self) -> bool {
-        self.switches().any(|[now, _]| now.is_none())
-    }
-
     /// Whether the run writes a switch that one of its stacks reads, so that this one has other steps than its plan.
     pub(super) fn turns_switch(&self) -> bool {
         self.switches().any(|[now, then]| now != then)

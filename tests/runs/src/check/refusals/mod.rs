@@ -113,8 +113,6 @@ impl<'a> PlannedStacks<'a> {
             }
             "StackHasActiveImportsError" => self.is_blocked() || self.is_needed_by_others(),
             "OutputNotFound" => self.lacks_output(),
-            // A condition has to be known when the run is planned.
-            "UnresolvedReference" => self.creates_switch(),
             "InvalidTemplate" => !intent.prunes && intent.empty.iter().any(|it| seen(it).exists()),
             "ParameterNotFound" => self.lacks_switch(),
             "ExportNotFound" => {

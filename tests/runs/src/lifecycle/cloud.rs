@@ -1,14 +1,18 @@
 //! The things that exist. The cloud knows who has made each of them, which cdkd cannot see.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use cdkd_core::schema::{self, TypeSchema};
 use serde_json::{Value, json};
 
-use crate::app::{
+use super::types::{
     ALIAS, CUSTOM, FILTER, FOREIGN, GROUP, OUTSIDE, PARAMETER, ROLE, ROLE_POLICY, STREAM, SUBSCRIPTION,
     TABLE, TOPIC_PART, topic,
 };
+use crate::app::StackName;
+use crate::aws::account;
+use crate::aws::cloud::{Actor, text};
 
 /// The type and the identifier of a thing.
 pub type Key = (String, String);
@@ -16,10 +20,6 @@ pub type Objects = BTreeMap<Key, Object>;
 
 pub fn key(type_name: &str, identifier: &str) -> Key {
     (type_name.to_owned(), identifier.to_owned())
-}
-
-pub fn text<'v>(properties: &'v Value, name: &str) -> &'v str {
-    properties[name].as_str().unwrap_or_default()
 }
 
 pub fn schema_of(type_name: &str) -> TypeSchema {
@@ -31,8 +31,9 @@ pub struct Object {
     /// This tells a thing, with its data, from a later one of the same name.
     pub serial: u64,
     /// The stack that has made or adopted it.
-    pub owner: Option<usize>,
-    pub logical_id: String,
+    pub owner: Option<StackName>,
+    /// The template for which it was made.
+    pub origin: Rc<Value>,
     pub properties: Value,
     /// Whether a result has said that it stays in AWS.
     pub is_named: bool,
@@ -42,9 +43,17 @@ pub struct Object {
 pub struct Cloud {
     pub objects: Objects,
     serial: u64,
-    /// The stack and the logical id whose request is being served.
-    pub caller: (Option<usize>, String),
-    /// What requests have deleted since the last check, without what a parent took along.
+    /// The stack whose request is being served.
+    caller: Option<StackName>,
+    /// The template that each stack has last begun to deploy.
+    templates: BTreeMap<StackName, Rc<Value>>,
+    /// The template of a run that has not come to its own requests yet.
+    next_template: Option<Value>,
+    /// The things when the last run came to its own requests, after those of earlier runs were finished.
+    pub before: Objects,
+    /// The things of nobody that become those of a stack if it changes or uses them.
+    pub offered: BTreeSet<(StackName, Key)>,
+    /// What the last run has deleted, without what a parent took along.
     pub deleted: Vec<(Key, Object)>,
     pub taken_along: Vec<(Key, Object)>,
     /// What a stack has done to things of others.
@@ -127,14 +136,34 @@ impl Cloud {
         self.objects.iter().find(is_it).map(|(key, _)| key.clone())
     }
 
-    /// Gives a stack a thing of nobody that is just what its unanswered create would have made. Nothing tells the two apart.
-    pub fn concede(&mut self, stack: usize, type_name: &str, properties: &Value) {
-        let found = self.namesake(type_name, properties).and_then(|key| self.objects.get_mut(&key));
-        let has_all = |it: &Object| {
-            properties.as_object().into_iter().flatten().all(|(name, value)| it.properties[name] == *value)
-        };
-        if let Some(object) = found.filter(|it| it.owner.is_none() && it.is_named && has_all(it)) {
-            object.owner = Some(stack);
+    /// Notes that a run starts.
+    pub fn expect_run(&mut self, template: Value) {
+        self.next_template = Some(template);
+    }
+
+    /// Notes that the run of a stack has finished the calls of earlier ones.
+    pub fn begin_run(&mut self, stack: StackName) {
+        let Some(template) = self.next_template.take() else { return };
+        self.templates.insert(stack, Rc::new(template));
+        self.before = self.objects.clone();
+        self.deleted.clear();
+        self.taken_along.clear();
+    }
+
+    /// Notes whose request is served next.
+    pub fn admit(&mut self, actor: &Actor) {
+        self.caller = actor.stack.parse().ok();
+        if let Some(stack) = self.caller.filter(|_| !actor.recovers) {
+            self.begin_run(stack);
+        }
+    }
+
+    /// Gives a thing to a stack if it is on offer.
+    pub fn take_offer(&mut self, stack: Option<StackName>, key: &Key) {
+        if stack.is_some_and(|stack| self.offered.contains(&(stack, key.clone())))
+            && let Some(object) = self.objects.get_mut(key)
+        {
+            object.owner = object.owner.or(stack);
         }
     }
 
@@ -150,9 +179,10 @@ impl Cloud {
                 SUBSCRIPTION => format!("{}:{:08}", text(&properties, "TopicArn"), self.serial),
                 _ => unique_name(type_name, &properties).unwrap_or_else(|| format!("id-{:08}", self.serial)),
             };
-            let (owner, logical_id) = self.caller.clone();
+            let owner = self.caller;
+            let origin = owner.and_then(|stack| self.templates.get(&stack)).cloned().unwrap_or_default();
             let object =
-                Object { serial: self.serial, owner, logical_id, properties: json!({}), is_named: false };
+                Object { serial: self.serial, owner, origin, properties: json!({}), is_named: false };
             self.objects.insert(key(type_name, &identifier), object);
             key(type_name, &identifier)
         });
@@ -162,8 +192,9 @@ impl Cloud {
 
     /// Changes a thing. Returns `None` if it does not exist.
     pub fn change(&mut self, key: &Key, change: impl FnOnce(&mut Value)) -> Option<()> {
+        self.take_offer(self.caller, key);
         let object = self.objects.get_mut(key)?;
-        if object.owner != self.caller.0 {
+        if object.owner != self.caller {
             self.trespasses.push(format!("{key:?} was changed"));
         }
         change(&mut object.properties);
@@ -171,17 +202,19 @@ impl Cloud {
             value.is_null() || *value == "" || name == "MaxSessionDuration" && *value == 3600
         };
         object.properties.as_object_mut()?.retain(|name, value| !is_default(name, value));
+        account().tell(|| format!("    {} {} has {}", key.0, key.1, object.properties));
         Some(())
     }
 
     /// Deletes a thing with its children. Returns `None` if it does not exist.
     pub fn delete(&mut self, key: &Key) -> Option<()> {
+        self.take_offer(self.caller, key);
         let object = self.objects.remove(key)?;
+        account().tell(|| format!("    {} {} is deleted", key.0, key.1));
         // A role can be deleted only after its policies, also those that were retained.
         let holder = parent(&key.0, &object.properties).and_then(|parent| self.objects.get(&parent));
-        let goes_with_parent = object.is_named
-            && holder.is_some_and(|it| (it.owner, &it.logical_id) == (self.caller.0, &self.caller.1));
-        if object.owner != self.caller.0 && !goes_with_parent {
+        let goes_with_parent = object.is_named && holder.is_some_and(|it| it.owner == self.caller);
+        if object.owner != self.caller && !goes_with_parent {
             self.trespasses.push(format!("{key:?} was deleted"));
         }
         self.taken_along.extend(

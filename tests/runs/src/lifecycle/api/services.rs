@@ -1,19 +1,49 @@
 //! The APIs of IAM, KMS, SNS and CloudWatch Logs, as far as the types of the app need them.
 
-use cdkd_core::resource_types::Service;
-use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
+use cdkd_http::Failure;
 use serde_json::{Value, json};
 
-use crate::app::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION, TOPIC_PART};
-use crate::cloud::{Cloud, key, set_tags, tags, text};
+use crate::aws::Account;
+use crate::aws::cloud::{Actor, text};
+use crate::aws::faults::{Moment, failure};
+use crate::aws::services::unknown;
+use crate::lifecycle::cloud::{Cloud, key, set_tags, tags};
+use crate::lifecycle::types::{ALIAS, GROUP, ROLE, ROLE_POLICY, SUBSCRIPTION, TOPIC_PART};
 
-pub fn refuse(code: &str) -> Refusal {
-    Refusal { code: code.to_owned(), message: String::new() }
+pub fn answer(
+    account: &Account,
+    actor: &Actor,
+    (service, action): (&str, &str),
+    input: Value,
+) -> Result<Value, Failure> {
+    // A single request that takes effect and then fails is an internal error of the service, which the network reports.
+    let failing = account.faults.borrow_mut().failing.take_if(|it| it.moment != Moment::Late);
+    if let Some(failing) = failing {
+        return Err(refuse(failing.code(false)));
+    }
+    let mut cloud = account.things.cloud.borrow_mut();
+    cloud.admit(actor);
+    let mut output = cloud.serve(service, action, input)?;
+    encode_documents(&mut output);
+    Ok(output)
+}
+
+fn refuse(code: &str) -> Failure {
+    failure(400, code, "the request is refused")
+}
+
+/// IAM returns policy documents as JSON in the encoding of URLs.
+fn encode_documents(value: &mut Value) {
+    for (name, value) in value.as_object_mut().into_iter().flatten() {
+        if name.ends_with("Document") {
+            *value = json!(form_urlencoded::byte_serialize(value.to_string().as_bytes()).collect::<String>());
+        }
+        encode_documents(value);
+    }
 }
 
 impl Cloud {
-    pub fn serve(&mut self, request: &ServiceRequest) -> ServiceResult {
-        let mut input = request.input.clone();
+    fn serve(&mut self, service: &str, action: &str, mut input: Value) -> Result<Value, Failure> {
         for (_, document) in
             input.as_object_mut().into_iter().flatten().filter(|(name, _)| name.ends_with("Document"))
         {
@@ -27,7 +57,7 @@ impl Cloud {
         );
         let done = |found: Option<()>| found.map(|()| json!({}));
         let all = |type_name: &'static str| self.objects.iter().filter(move |(key, _)| key.0 == type_name);
-        let response = match request.action {
+        let response = match action {
             "CreateRole" if self.objects.contains_key(&role) => return Err(refuse("EntityAlreadyExists")),
             "CreateAlias" if self.objects.contains_key(&alias) => {
                 return Err(refuse("AlreadyExistsException"));
@@ -123,13 +153,15 @@ impl Cloud {
                 done(self.change(&group, |it| it["RetentionInDays"] = input["retentionInDays"].take()))
             }
             "DeleteLogGroup" => done(self.delete(&group)),
-            other => panic!("the cloud in memory does not know {other}"),
+            // The handler of custom resources writes no log.
+            "FilterLogEvents" => None,
+            other => unknown(other),
         };
         response.ok_or_else(|| {
-            refuse(match request.service {
-                Service::Iam => "NoSuchEntity",
-                Service::Kms => "NotFoundException",
-                Service::Sns => "NotFound",
+            refuse(match service {
+                "iam" => "NoSuchEntity",
+                "kms" => "NotFoundException",
+                "sns" => "NotFound",
                 _ => "ResourceNotFoundException",
             })
         })

@@ -2,94 +2,94 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-/// A conditional replacement, a name that a failed create echoes, and use before the create has ended.
-pub const TABLE: &str = "AWS::DynamoDB::Table";
-/// Creates, updates and deletes of several calls, and a list that other resources extend.
-pub const ROLE: &str = "AWS::IAM::Role";
-/// Parts whose creates overwrite.
-pub const POLICY: &str = "AWS::IAM::Policy";
-pub const ROLE_POLICY: &str = "AWS::IAM::RolePolicy";
-pub const ALIAS: &str = "AWS::KMS::Alias";
-/// A create that returns what exists, under a generated id.
-pub const SUBSCRIPTION: &str = "AWS::SNS::Subscription";
-/// Parts that go through Cloud Control.
-pub const TOPIC_POLICY: &str = "AWS::SNS::TopicPolicy";
-pub const TOPIC_PART: &str = "AWS::SNS::TopicInlinePolicy";
-/// A parent whose delete takes its children along.
-pub const GROUP: &str = "AWS::Logs::LogGroup";
-/// A replacement that deletes first.
-pub const FILTER: &str = "AWS::Logs::MetricFilter";
-/// A name that is scoped by a parent.
-pub const STREAM: &str = "AWS::Logs::LogStream";
-/// A generated id without marks.
-pub const CHECK: &str = "AWS::Route53::HealthCheck";
-/// A write-only property, and a value that refers to another resource.
-pub const PARAMETER: &str = "AWS::SSM::Parameter";
-/// A single-resource stack.
-pub const IN_STACK: &str = "AWS::WAF::IPSet";
-/// A handler that replaces its resource when `Key` changes.
-pub const CUSTOM: &str = "Custom::Thing";
+use super::types::{
+    ALIAS, CHECK, CUSTOM, FAMILIES, FILTER, FOREIGN, GROUP, HANDLER, IN_STACK, INVALID, OUTSIDE, PARAMETER,
+    POLICY, ROLE, ROLE_POLICY, STREAM, SUBSCRIPTION, TABLE, TOPIC_POLICY, topic,
+};
+use crate::app::{StackName, is_default};
+use crate::aws::cloud::function_arn;
 
-/// The families from which a sequence takes its types.
-pub const KINDS: [&[&str]; 7] = [
-    &[TABLE, TABLE, PARAMETER],
-    &[POLICY, ROLE_POLICY, ROLE],
-    &[ROLE, POLICY],
-    &[ALIAS, SUBSCRIPTION, TOPIC_POLICY],
-    &[FILTER, GROUP, STREAM],
-    &[CUSTOM, IN_STACK, CHECK, PARAMETER],
-    &[
-        TABLE,
-        ROLE,
-        POLICY,
-        ROLE_POLICY,
-        ALIAS,
-        SUBSCRIPTION,
-        TOPIC_POLICY,
-        GROUP,
-        FILTER,
-        CHECK,
-        PARAMETER,
-        CUSTOM,
-    ],
-];
-
-/// The name that things of somebody else have.
-pub const FOREIGN: &str = "theirs";
-/// The parents that exist outside of the app.
-pub const OUTSIDE: [&str; 2] = ["north", "south"];
-/// A value that AWS refuses.
-pub const INVALID: &str = "invalid";
+pub const STACKS: [StackName; 2] = ['A', 'B'];
+/// The numbers of a [`Spec`] are below this one.
+pub const CHOICES: usize = 12;
 
 /// A resource, as numbers from which each type takes what it needs.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Spec {
-    kind: usize,
-    values: [usize; 8],
-    is_off: bool,
+    /// The place of its type in the family.
+    #[serde(skip_serializing_if = "is_default")]
+    pub kind: usize,
+    /// From 5 on, the template names the resource.
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: usize,
+    /// From 4 on, it refers to a resource of the stack.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parent: usize,
+    /// A property that can be updated.
+    #[serde(skip_serializing_if = "is_default")]
+    pub setting: usize,
+    /// A property that needs a new resource.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fixed: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub optional: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tag: usize,
+    /// From 6 on, its list has another item.
+    #[serde(skip_serializing_if = "is_default")]
+    pub more: usize,
+    /// 9 retains it on a delete, 11 on a replacement, and 10 on both.
+    #[serde(skip_serializing_if = "is_default")]
+    pub policy: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_off: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Field {
+    Kind,
+    Name,
+    Parent,
+    Setting,
+    Fixed,
+    Optional,
+    Tag,
+    More,
+    Policy,
 }
 
 impl Spec {
-    pub fn new(kind: usize, values: [usize; 8]) -> Self {
-        Self { kind, values, is_off: false }
+    pub const fn field(&mut self, field: Field) -> &mut usize {
+        match field {
+            Field::Kind => &mut self.kind,
+            Field::Name => &mut self.name,
+            Field::Parent => &mut self.parent,
+            Field::Setting => &mut self.setting,
+            Field::Fixed => &mut self.fixed,
+            Field::Optional => &mut self.optional,
+            Field::Tag => &mut self.tag,
+            Field::More => &mut self.more,
+            Field::Policy => &mut self.policy,
+        }
     }
 }
 
 /// A change of a stack. The first number picks one of its resources.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Edit {
-    Family(usize),
     Add(Spec),
-    /// Sets or unsets a property or a policy.
-    Set(usize, usize, usize),
+    Set(usize, Field, usize),
     Remove(usize),
     /// Gives a resource another logical id.
     Rename(usize),
     /// Adds a second resource with the same names and another setting.
     Copy(usize),
-    Retype(usize, usize),
     /// Moves a resource to the other stack.
     Move(usize),
     /// Flips the condition of a resource.
@@ -100,9 +100,8 @@ pub enum Edit {
 
 type Stack = BTreeMap<String, Spec>;
 
-#[derive(Default)]
 pub struct App {
-    family: usize,
+    types: &'static [&'static str],
     stacks: [Stack; 2],
     earlier: [Stack; 2],
 }
@@ -112,51 +111,57 @@ fn add(stack: &mut Stack, spec: Spec) {
     stack.extend(free.map(|id| (id, spec)));
 }
 
-pub fn topic(name: &str) -> String {
-    format!("arn:aws:sns:us-east-1:123456789012:{name}")
+fn pick(stack: &mut Stack, at: usize) -> Option<&mut Spec> {
+    let at = at.checked_rem(stack.len())?;
+    stack.values_mut().nth(at)
+}
+
+fn remove(stack: &mut Stack, at: usize) -> Option<Spec> {
+    let id = stack.keys().nth(at.checked_rem(stack.len())?)?.clone();
+    stack.remove(&id)
 }
 
 impl App {
-    pub fn edit(&mut self, stack: usize, edits: &[Edit]) {
-        let mut own = self.stacks[stack].clone();
-        for edit in edits {
-            let pick = |at: &usize| {
-                own.iter().nth(at % own.len().max(1)).map(|(id, spec)| (id.clone(), spec.clone()))
-            };
-            match edit {
-                Edit::Family(family) => self.family = *family,
-                Edit::Add(spec) => add(&mut own, spec.clone()),
-                Edit::Revert => own = self.earlier[stack].clone(),
-                Edit::Set(at, ..) | Edit::Retype(at, _) | Edit::Flip(at) => {
-                    let Some((id, mut spec)) = pick(at) else { continue };
-                    match edit {
-                        Edit::Set(_, field, value) => spec.values[*field] = *value,
-                        Edit::Retype(_, kind) => spec.kind = *kind,
-                        _ => spec.is_off = !spec.is_off,
-                    }
-                    own.insert(id, spec);
-                }
-                Edit::Copy(at) => {
-                    let Some((_, mut spec)) = pick(at) else { continue };
-                    spec.values[2] += 1;
-                    add(&mut own, spec);
-                }
-                Edit::Remove(at) | Edit::Rename(at) | Edit::Move(at) => {
-                    let Some((id, spec)) = pick(at) else { continue };
-                    match edit {
-                        Edit::Rename(_) => add(&mut own, spec),
-                        Edit::Move(_) => add(&mut self.stacks[1 - stack], spec),
-                        _ => {}
-                    }
-                    own.remove(&id);
-                }
-            }
-        }
-        self.earlier[stack] = std::mem::replace(&mut self.stacks[stack], own);
+    pub fn new(family: usize) -> Self {
+        Self { types: FAMILIES[family], stacks: Default::default(), earlier: Default::default() }
     }
 
-    fn type_of(&self, spec: &Spec) -> &'static str {
-        KINDS[self.family][spec.kind % KINDS[self.family].len()]
+    pub fn edit(&mut self, stack: usize, edits: &[Edit]) {
+        let before = self.stacks[stack].clone();
+        for edit in edits {
+            self.apply(stack, *edit);
+        }
+        self.earlier[stack] = before;
+    }
+
+    fn apply(&mut self, stack: usize, edit: Edit) -> Option<()> {
+        let own = &mut self.stacks[stack];
+        match edit {
+            Edit::Add(spec) => add(own, spec),
+            Edit::Set(at, field, value) => *pick(own, at)?.field(field) = value,
+            Edit::Remove(at) => drop(remove(own, at)),
+            Edit::Rename(at) => {
+                let (id, spec) = own.iter().nth(at.checked_rem(own.len())?)?;
+                let (id, spec) = (id.clone(), *spec);
+                add(own, spec);
+                own.remove(&id);
+            }
+            Edit::Copy(at) => {
+                let spec = *pick(own, at)?;
+                add(own, Spec { setting: spec.setting + 1, ..spec });
+            }
+            Edit::Move(at) => {
+                let spec = remove(own, at)?;
+                add(&mut self.stacks[1 - stack], spec);
+            }
+            Edit::Flip(at) => pick(own, at)?.is_off ^= true,
+            Edit::Revert => own.clone_from(&self.earlier[stack]),
+        }
+        Some(())
+    }
+
+    const fn type_of(&self, spec: &Spec) -> &'static str {
+        self.types[spec.kind % self.types.len()]
     }
 
     /// Returns the template of a stack. It has an output with the `Ref` of each resource.
@@ -167,7 +172,7 @@ impl App {
             let mut resource =
                 json!({ "Type": type_name, "Properties": self.properties(&self.stacks[stack], spec) });
             for (policy, values) in [("DeletionPolicy", [9, 10]), ("UpdateReplacePolicy", [10, 11])] {
-                if values.contains(&spec.values[7]) {
+                if values.contains(&spec.policy) {
                     resource[policy] = json!("Retain");
                 }
             }
@@ -176,7 +181,7 @@ impl App {
             } else {
                 let mut output = json!({ "Value": { "Ref": id } });
                 if [TABLE, CUSTOM].contains(&type_name) {
-                    output["Export"] = json!({ "Name": format!("export-{id}") });
+                    output["Export"] = json!({ "Name": format!("{}-{id}", STACKS[stack]) });
                 }
                 outputs.insert(id.clone(), output);
             }
@@ -193,7 +198,7 @@ impl App {
     }
 
     fn properties(&self, stack: &Stack, spec: &Spec) -> Value {
-        let [name, parent, setting, fixed, optional, tag, more, _] = spec.values;
+        let Spec { name, parent, setting, fixed, optional, tag, more, .. } = *spec;
         let given = ["x", "y", "x", "y", "x", "x", "y", "x", "y", "x", "z", FOREIGN][name];
         let own_name = (name >= 5).then_some(given);
         let (setting, fixed) = (format!("s{}", setting % 3), format!("f{}", fixed % 2));
@@ -249,7 +254,7 @@ impl App {
             IN_STACK => {
                 json!({ "Name": refer(&[CUSTOM], parent), "IPSetDescriptors": [{ "Value": setting }] })
             }
-            _ => json!({ "ServiceToken": topic("handler"), "Key": fixed, "Setting": setting }),
+            _ => json!({ "ServiceToken": function_arn(HANDLER), "Key": fixed, "Setting": setting }),
         };
         if let Some(properties) = properties.as_object_mut() {
             properties.retain(|_, value| !value.is_null());

@@ -1,0 +1,115 @@
+//! The requests of Cloud Control. The handlers of the resource types carry them out.
+//!
+//! Source: AWS Cloud Control API Reference.
+
+use std::collections::BTreeMap;
+
+use cdkd_http::Failure;
+use serde_json::{Value, json};
+
+use super::Account;
+use super::cloud::{Actor, Operation, text};
+use super::faults::{Failing, Moment, failure};
+use super::services::unknown;
+use crate::runtime;
+
+/// How long a request takes while invocations are short, in milliseconds.
+const SLOW: i64 = 4000;
+
+pub struct Call<'c> {
+    pub operation: Operation,
+    pub type_name: &'c str,
+    pub identifier: &'c str,
+    /// The desired state of a create, or the patch of an update.
+    pub document: Value,
+}
+
+pub struct Ended {
+    pub identifier: Option<String>,
+    /// The code and the message, if the handler has failed.
+    pub error: Option<(String, String)>,
+}
+
+pub trait ResourceHandlers {
+    fn read(&self, type_name: &str, identifier: &str) -> Option<Value>;
+
+    fn handle(&mut self, actor: &Actor, call: &Call<'_>, failing: Option<Failing>) -> Ended;
+}
+
+struct Request {
+    accepted: Value,
+    ended: Value,
+    ends_at: i64,
+}
+
+impl Request {
+    fn event(&self) -> &Value {
+        if runtime::now() < self.ends_at { &self.accepted } else { &self.ended }
+    }
+}
+
+/// The requests that Cloud Control has accepted, by their client tokens.
+#[derive(Default)]
+pub struct Requests(BTreeMap<String, Request>);
+
+pub fn answer(
+    account: &Account,
+    handlers: &mut dyn ResourceHandlers,
+    actor: &Actor,
+    action: &str,
+    input: &Value,
+) -> Result<Value, Failure> {
+    let requests = &mut account.cloud_control.borrow_mut().0;
+    let (identifier, type_name, token) =
+        (text(input, "Identifier"), text(input, "TypeName"), text(input, "ClientToken"));
+    let not_found = || failure(404, "ResourceNotFoundException", "The resource does not exist.");
+    let (operation, name, document) = match action {
+        "GetResource" => {
+            if let Some(failing) =
+                account.faults.borrow_mut().failing.take_if(|it| it.moment == Moment::Early)
+            {
+                return Err(failure(400, failing.code(false), "a fault of the history"));
+            }
+            let model = handlers.read(type_name, identifier).ok_or_else(not_found)?;
+            return Ok(
+                json!({ "ResourceDescription": { "Identifier": identifier, "Properties": model.to_string() } }),
+            );
+        }
+        "GetResourceRequestStatus" => {
+            return Ok(
+                json!({ "ProgressEvent": requests.get(text(input, "RequestToken")).map(Request::event) }),
+            );
+        }
+        "ListResourceRequests" => {
+            let deletes =
+                requests.values().map(Request::event).filter(|event| event["Operation"] == "DELETE");
+            return Ok(json!({ "ResourceRequestStatusSummaries": deletes.collect::<Vec<_>>() }));
+        }
+        _ if requests.contains_key(token) => return Ok(json!({ "ProgressEvent": requests[token].event() })),
+        "CreateResource" => (Operation::Create, "CREATE", "DesiredState"),
+        "UpdateResource" => (Operation::Update, "UPDATE", "PatchDocument"),
+        "DeleteResource" => (Operation::Delete, "DELETE", ""),
+        _ => unknown(action),
+    };
+    let document = text(input, document).parse().unwrap_or_default();
+    let failing = account.faults.borrow_mut().failing.take();
+    let end = handlers.handle(actor, &Call { operation, type_name, identifier, document }, failing);
+    // An update reads the resource before it is accepted.
+    if operation == Operation::Update && end.error.as_ref().is_some_and(|(code, _)| code == "NotFound") {
+        return Err(not_found());
+    }
+    let accepted = json!({
+        "TypeName": type_name, "RequestToken": token, "Operation": name, "OperationStatus": "IN_PROGRESS",
+        "EventTime": runtime::now() / 1000, "Identifier": end.identifier.as_deref().or(input["Identifier"].as_str()),
+    });
+    let mut ended = accepted.clone();
+    ended["OperationStatus"] = json!(if end.error.is_some() { "FAILED" } else { "SUCCESS" });
+    if let Some((code, message)) = end.error {
+        ended["ErrorCode"] = json!(code);
+        ended["StatusMessage"] = json!(message);
+    }
+    let ends_at = runtime::now() + if account.lambda.tuning().has_short_slices { SLOW } else { 0 };
+    let response = json!({ "ProgressEvent": accepted });
+    requests.insert(token.to_owned(), Request { accepted, ended, ends_at });
+    Ok(response)
+}

@@ -1,0 +1,162 @@
+//! The single-resource stacks of CloudFormation. An operation that fails is undone.
+//!
+//! Source: AWS CloudFormation API Reference.
+
+use cdkd_core::provider::single_resource_stack::REFERENCE;
+use cdkd_http::Failure;
+use serde_json::{Value, json};
+
+use crate::aws::cloud::{Actor, text};
+use crate::aws::faults::failure;
+use crate::aws::http::Form;
+use crate::aws::services::unknown;
+use crate::aws::{ACCOUNT, Account, REGION};
+use crate::lifecycle::cloud::{Cloud, key};
+use crate::lifecycle::types::IN_STACK;
+use crate::runtime;
+
+/// How long an operation takes, in milliseconds.
+const OPERATION: i64 = 1500;
+
+#[derive(Default)]
+pub(super) struct Stack {
+    name: String,
+    id: String,
+    template: Value,
+    /// The physical id of its resource.
+    resource: String,
+    status: &'static str,
+    /// Why the last operation has failed.
+    reason: String,
+    /// The client token of the last operation.
+    token: String,
+    busy_until: i64,
+}
+
+fn resource_of(template: &Value) -> &Value {
+    template["Resources"].as_object().and_then(|all| all.values().next()).unwrap_or(&Value::Null)
+}
+
+fn invalid(message: &str) -> Failure {
+    failure(400, "ValidationError", message)
+}
+
+impl Stack {
+    fn is_busy(&self) -> bool {
+        self.busy_until > runtime::now()
+    }
+
+    /// A stack that is deleted can be found only by its id.
+    fn is(&self, given: &str) -> bool {
+        self.id == given || self.name == given && (self.status != "DELETE_COMPLETE" || self.is_busy())
+    }
+
+    fn description(&self) -> Value {
+        let status = match self.status.split('_').next() {
+            Some(operation) if self.is_busy() => format!("{operation}_IN_PROGRESS"),
+            _ => self.status.to_owned(),
+        };
+        json!({ "Stacks": [{
+            "StackName": self.name, "StackId": self.id, "StackStatus": status, "Description": self.template["Description"],
+            "Outputs": [{ "OutputKey": REFERENCE, "OutputValue": self.resource }],
+        }] })
+    }
+
+    /// Returns the status with which an operation ends, and the reason.
+    fn operate(&mut self, cloud: &mut Cloud, form: &Form, error: Option<&str>) -> (&'static str, String) {
+        let template = template_of(form);
+        let (old, new) = (resource_of(&self.template), resource_of(&template));
+        let (own, properties) = (key(IN_STACK, &self.resource), new["Properties"].clone());
+        let reason = error.map(|code| format!("The handler has failed (HandlerErrorCode: {code})"));
+        let status = match (form["Action"].as_str(), reason) {
+            ("CreateStack", Some(reason)) => {
+                self.template = template;
+                return ("DELETE_COMPLETE", reason);
+            }
+            ("UpdateStack", Some(reason)) => return ("UPDATE_ROLLBACK_COMPLETE", reason),
+            (_, Some(reason)) => return ("DELETE_FAILED", reason),
+            ("CreateStack", None) => {
+                self.resource = cloud.create(IN_STACK, properties);
+                "CREATE_COMPLETE"
+            }
+            ("UpdateStack", None) if old["Properties"]["Name"] == properties["Name"] => {
+                cloud.change(&own, |known| *known = properties);
+                "UPDATE_COMPLETE"
+            }
+            ("UpdateStack", None) if form.contains_key("StackPolicyDuringUpdateBody") => {
+                return ("UPDATE_ROLLBACK_COMPLETE", "Action denied by stack policy".to_owned());
+            }
+            ("UpdateStack", None) => {
+                self.resource = cloud.create(IN_STACK, properties);
+                if new["UpdateReplacePolicy"] != "Retain" {
+                    cloud.delete(&own);
+                }
+                "UPDATE_COMPLETE"
+            }
+            (_, None) => {
+                if old["DeletionPolicy"] != "Retain" {
+                    cloud.delete(&own);
+                }
+                return ("DELETE_COMPLETE", String::new());
+            }
+        };
+        self.template = template;
+        (status, String::new())
+    }
+}
+
+fn template_of(form: &Form) -> Value {
+    form.get("TemplateBody").and_then(|body| body.parse().ok()).unwrap_or_default()
+}
+
+pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Failure> {
+    let mut stacks = account.things.stacks.borrow_mut();
+    let (action, given) = (form["Action"].as_str(), &form["StackName"]);
+    let token = form.get("ClientRequestToken").cloned().unwrap_or_default();
+    let is_repeated = |stack: &Stack| !token.is_empty() && stack.token == token;
+    if let Some(stack) = stacks.iter().find(|stack| is_repeated(stack)) {
+        return Ok(json!({ "StackId": stack.id }));
+    }
+    if action == "CreateStack" {
+        if stacks.iter().any(|stack| stack.is(given)) {
+            return Err(failure(400, "AlreadyExistsException", &format!("Stack [{given}] already exists")));
+        }
+        let id = format!("arn:aws:cloudformation:{REGION}:{ACCOUNT}:stack/{given}/{}", stacks.len());
+        stacks.push(Stack { name: given.clone(), id, ..Stack::default() });
+    }
+    let Some(stack) = stacks.iter_mut().find(|stack| stack.is(given)) else {
+        let missing = invalid(&format!("Stack with id {given} does not exist"));
+        return if action == "DeleteStack" { Ok(json!({})) } else { Err(missing) };
+    };
+    match action {
+        "DescribeStacks" => Ok(stack.description()),
+        "GetTemplate" => Ok(json!({ "TemplateBody": stack.template.to_string() })),
+        "DescribeStackEvents" => {
+            let status = if stack.status == "DELETE_FAILED" { stack.status } else { "UPDATE_FAILED" };
+            let event = json!({ "StackId": stack.id, "ResourceStatus": status, "ResourceStatusReason": stack.reason });
+            Ok(json!({ "StackEvents": [event] }))
+        }
+        "DeleteStack" if stack.status == "DELETE_COMPLETE" => Ok(json!({})),
+        "UpdateStack" | "DeleteStack" if stack.is_busy() => {
+            let status = text(&stack.description()["Stacks"][0], "StackStatus").to_owned();
+            Err(invalid(&format!("Stack:{} is in {status} state and can not be updated.", stack.id)))
+        }
+        "UpdateStack" if stack.status == "DELETE_FAILED" => {
+            Err(invalid(&format!("Stack:{} is in DELETE_FAILED state and can not be updated.", stack.id)))
+        }
+        "UpdateStack" if template_of(form) == stack.template => {
+            Err(invalid("No updates are to be performed."))
+        }
+        "CreateStack" | "UpdateStack" | "DeleteStack" => {
+            let error = account.faults.borrow_mut().failing.take().map(|it| it.code(false));
+            let mut cloud = account.things.cloud.borrow_mut();
+            cloud.admit(actor);
+            (stack.status, stack.reason) = stack.operate(&mut cloud, form, error);
+            stack.token = token;
+            stack.busy_until = runtime::now() + OPERATION;
+            account.tell(|| format!("    {action} {given}: {} {}", stack.status, stack.reason));
+            Ok(json!({ "StackId": stack.id }))
+        }
+        _ => unknown(action),
+    }
+}

@@ -1,0 +1,58 @@
+//! Decides which things of nobody may become those of a stack.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_core::plan::Operation;
+use serde_json::Value;
+
+use super::Played;
+use super::template::{is_as, resources, wanted};
+use crate::app::StackName;
+use crate::aws::cloud::text;
+use crate::lifecycle::cloud::{Cloud, Key, Object, key};
+use crate::lifecycle::types::{ALIAS, ROLE_POLICY, TABLE};
+
+/// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
+pub fn adoptable(cloud: &Cloud, template: &Value) -> BTreeMap<String, Key> {
+    let mut taken = BTreeSet::new();
+    let found = resources(template).filter_map(|(id, resource)| {
+        let (type_name, properties) = (text(resource, "Type"), &resource["Properties"]);
+        let key = cloud
+            .namesake(type_name, properties)
+            .filter(|_| [TABLE, ALIAS, ROLE_POLICY].contains(&type_name))?;
+        let is_free =
+            cloud.objects[&key].owner.is_none() && is_as(type_name, &cloud.objects[&key], properties);
+        (is_free && taken.insert(key.clone())).then(|| (id.clone(), key))
+    });
+    found.collect()
+}
+
+/// Offers a stack what its user tells it to adopt. A run with faults also gets each retained thing that is just what its unanswered
+/// create would have made, because nothing tells the two apart.
+pub fn make(
+    cloud: &mut Cloud,
+    stack: StackName,
+    template: &Value,
+    adopted: &BTreeMap<String, Key>,
+    has_faults: bool,
+) {
+    let mut offered: Vec<Key> = adopted.values().cloned().collect();
+    for (id, resource) in resources(template).filter(|_| has_faults) {
+        for (type_name, properties) in wanted(id, resource, &|_| Value::Null) {
+            let is_twin =
+                |it: &Object| it.owner.is_none() && it.is_named && is_as(type_name, it, &properties);
+            offered.extend(cloud.namesake(type_name, &properties).filter(|key| is_twin(&cloud.objects[key])));
+        }
+    }
+    cloud.offered.extend(offered.into_iter().map(|key| (stack, key)));
+}
+
+/// Gives the stack what its plan adopts. That stays in AWS if the run does not get that far.
+pub fn settle(cloud: &mut Cloud, played: &Played) {
+    for step in played.plan.steps().filter(|step| step.operation == Operation::Adopt) {
+        let key = key(&step.type_name, step.identifier.as_deref().unwrap_or_default());
+        cloud.take_offer(Some(played.stack), &key);
+        cloud.objects.entry(key).and_modify(|object| object.is_named = true);
+    }
+    cloud.offered.retain(|(_, key)| !played.adopted.values().any(|adopted| adopted == key));
+}
