@@ -48,9 +48,10 @@ pub fn answer(
     })
 }
 
-fn set(function: &mut Value, input: &Value) {
+/// Sets the properties that a request has, and leaves the others.
+pub fn set(resource: &mut Value, input: &Value) {
     for (name, value) in input.as_object().into_iter().flatten() {
-        function[name] = value.clone();
+        resource[name] = value.clone();
     }
 }
 

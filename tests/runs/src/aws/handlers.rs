@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::cloud::{Actor, CUSTOM, Change, Operation, Refusal, text};
 use super::faults::failure;
+use super::functions::set;
 use super::{Account, http};
 use crate::lifecycle::api::handler;
 use crate::lifecycle::types::HANDLER;
@@ -50,7 +51,7 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
     let carry_out = || {
         let done = match operation {
             Operation::Create => cloud.create(&actor, CUSTOM, properties),
-            Operation::Update => cloud.update(&actor, &id, |it| *it = properties).map(|()| id.clone()),
+            Operation::Update => cloud.update(&actor, &id, |it| set(it, &properties)).map(|()| id.clone()),
             Operation::Delete => cloud.delete(&actor, &id).map(|()| id.clone()).or(Ok(id.clone())),
         };
         match done {
