@@ -478,6 +478,7 @@ impl Player<'_> {
                 })
                 .collect(),
             absent,
+            unselected: if named.is_empty() { BTreeSet::new() } else { empty.clone() },
             empty,
             settings: Some(Settings {
                 is_named: deploy.is_named || deploy.prunes,

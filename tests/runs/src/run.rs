@@ -68,6 +68,8 @@ pub struct Intent {
     pub absent: BTreeSet<StackName>,
     /// Those of them that are in the assembly without resources.
     pub empty: BTreeSet<StackName>,
+    /// Those of the empty ones that it does not select.
+    pub unselected: BTreeSet<StackName>,
     /// The stacks that the app no longer has, and out of which resources are to move.
     pub former: BTreeSet<StackName>,
     /// The other stacks that the app no longer has, and that a move which is not finished may bring into the run.
@@ -169,6 +171,15 @@ impl Run {
         let stacks = self.result["stacks"].as_array().into_iter().flatten();
         let mut failed = stacks.flat_map(|stack| stack["failed"].as_array().into_iter().flatten());
         failed.any(|step| text(step, "warning").contains(&format!("`{id}`")))
+            || self.is_stopped && self.has_noted_remnant(id)
+    }
+
+    /// A run that was stopped has no result, so the warning is only in the documents of its stacks.
+    fn has_noted_remnant(&self, id: &str) -> bool {
+        let (account, folder) = (account(), format!("runs/{}/", self.name()));
+        let s3 = account.s3.borrow();
+        let mut documents = s3.list((RUNS_BUCKET, &folder)).map(|(_, it)| String::from_utf8_lossy(&it.body));
+        documents.any(|document| document.contains(&format!("`{id}` of `")))
     }
 
     /// Returns what this dry run has told.

@@ -79,6 +79,12 @@ impl Executions {
         self.by_arn[arn].stop.abort();
     }
 
+    /// Whether a document has the ARN of an execution that was stopped.
+    pub fn names_stopped(&self, document: &[u8]) -> bool {
+        let mut texts = std::str::from_utf8(document).unwrap_or_default().split('"');
+        texts.any(|text| self.by_arn.get(text).is_some_and(|it| it.status == "ABORTED"))
+    }
+
     /// Answers a request of a function.
     pub fn answer(&mut self, action: &str, input: &Value) -> Result<Value, Failure> {
         match action {

@@ -55,6 +55,11 @@ impl Scene<'_> {
                 detail,
             );
         }
+        // An import comes before a read, and the two form a circle if a retired export names a resource that has moved.
+        let is_own = |id: &String| self.before.stack(dependent).ids.values().any(|it| it == id);
+        if self.checker.known(stack).holds.iter().any(is_own) {
+            return Ok(());
+        }
         let deletes_later = self.changes[first..].iter().any(|it| is_delete_of(it, dependent));
         let keeps_resources = self.after.stack(dependent).ids.values().any(|id| {
             self.after.resources.get(id).is_some_and(|it| !self.checker.may_stay.contains(&it.serial))
@@ -68,7 +73,7 @@ impl Scene<'_> {
     fn check_pruned(&self, run: &Run, stack: StackName) -> Checked {
         let has_name = self.checker.known(stack).settings.as_ref().is_some_and(|it| it.is_named);
         // An empty stack has left only if it is selected.
-        let is_selected = !run.intent.empty.contains(&stack) || run.intent.named_stacks().is_empty();
+        let is_selected = !run.intent.unselected.contains(&stack);
         let is_due = run.intent.prunes
             && is_selected
             && run.intent.absent.contains(&stack)

@@ -123,6 +123,8 @@ pub struct Checker {
     releases: Releases,
     /// The stacks that may change each resource, by its serial. It has several while it moves.
     owners: BTreeMap<u64, BTreeSet<StackName>>,
+    /// The stacks that have ever had each resource, by its serial.
+    former_owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
@@ -349,9 +351,12 @@ impl Checker {
             let owners = self.owners.entry(resource.serial).or_default();
             let has_it = |owner: &StackName| {
                 let seen = STACKS.contains(owner).then(|| self.view.stack(*owner));
+                let mut departures = STACKS.iter().flat_map(|it| &self.view.stack(*it).departures);
                 seen.is_none_or(|it| it.has_journal || it.lists(id) || it.ids.values().any(|it| it == id))
+                    || departures.any(|it| it.id == *id && it.to.0 == *owner)
             };
             let left: BTreeSet<_> = owners.iter().copied().filter(has_it).collect();
+            self.former_owners.entry(resource.serial).or_default().extend(&left);
             if !left.is_empty() || self.may_stay.contains(&resource.serial) {
                 *owners = left;
             }
@@ -418,7 +423,12 @@ impl Checker {
                     .iter()
                     .any(|it| key.contains(&format!("/{it}/")) || key.contains(&format!("/{it}~")))
         };
-        let left: Vec<_> = s3.list((STATE_BUCKET, "")).map(|(key, _)| key).filter(is_of_stack).collect();
+        // The lock of a run that was stopped is free (rule L5), and stays if nobody wants its stack again.
+        let is_free_lock = |key: &str, body: &[u8]| {
+            key.ends_with("/lock.json") && account.executions.borrow().names_stopped(body)
+        };
+        let documents = s3.list((STATE_BUCKET, "")).filter(|(key, it)| !is_free_lock(key, &it.body));
+        let left: Vec<_> = documents.map(|(key, _)| key).filter(is_of_stack).collect();
         ensure(left.is_empty(), (Invariant::NoDeadEnd, "a document of a stack is left at the end"), || {
             format!("{left:?}")
         })
@@ -580,7 +590,10 @@ impl<'a> Scene<'a> {
                 Command::Deploy if is_published && seen.version != self.before.stack(name).version => {
                     known.is_of_tool = false;
                 }
-                Command::Release => known.was_released |= seen.is_in_cloudformation,
+                Command::Release if seen.is_in_cloudformation => {
+                    known.was_released = true;
+                    known.settings = None;
+                }
                 Command::Redeploy => {
                     let kept =
                         self.before.stack(name).ids.iter().filter(|(_, id)| run.intent.kept.contains(*id));

@@ -69,8 +69,12 @@ impl Scene<'_> {
         for (name, plans) in bounds {
             let Some(plans) = plans else { continue };
             let what = format!("{name} does not name a step: {:?}", change.operation);
+            // A destroy of both stacks of an unfinished move first gives the resource back.
+            let is_moving = self.before.stack(stack).departures.iter().find(|it| it.id == change.id);
+            let shown_in = [stack].into_iter().chain(is_moving.filter(|_| is_delete).map(|it| it.to.0));
+            let mut steps = shown_in.flat_map(|stack| steps_of(plans, stack).map(move |step| (stack, step)));
             ensure(
-                steps_of(plans, stack).any(|step| self.covers(step, stack, change)),
+                steps.any(|(stack, step)| self.covers(step, stack, change)),
                 (Invariant::PlanIsAnUpperBound, &what),
                 || format!("{change:?}"),
             )?;

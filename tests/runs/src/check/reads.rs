@@ -60,7 +60,11 @@ impl Scene<'_> {
         let has = |view: &View, id: &String| view.stack(reader).ids.values().any(|it| it == id);
         let is_victim = |id: &&String| {
             let Some(serial) = self.before.resources.get(*id).map(|it| it.serial) else { return false };
-            self.checker.readers.contains(&serial)
+            // A reader that the run has not touched has the name of an earlier resource, if this one is new.
+            let may_have_it =
+                self.before.resources.contains_key(&delete.id) || self.changes.iter().any(|it| it.id == **id);
+            may_have_it
+                && self.checker.readers.contains(&serial)
                 && !self.checker.may_stay.contains(&serial)
                 && !self.checker.adopted.contains(&serial)
                 && has(self.before, id)
@@ -68,9 +72,15 @@ impl Scene<'_> {
         };
         let Some(victim) = delete.users.iter().find(is_victim) else { return Ok(()) };
         let detail = || format!("{owner} deletes {}, which {victim} of {reader} has", delete.id);
+        // The reader may have got the value before the resource has moved.
+        let former = delete.result.ok().and_then(|serial| self.checker.former_owners.get(&serial));
+        let reads = |through: &BTreeSet<StackName>| {
+            self.reads_from(reader, owner, through)
+                || former.into_iter().flatten().any(|it| self.reads_from(reader, *it, &BTreeSet::new()))
+        };
         if run.intent.is_unattended() {
             let what = (Invariant::NothingHeldGoes, "a run that nobody attends deletes under a reader");
-            return ensure(!self.reads_from(reader, owner, &STACKS.into()), what, detail);
+            return ensure(!reads(&STACKS.into()), what, detail);
         }
         let takes_part =
             |stack: &StackName| run.intent.stacks.contains(stack) || self.has_to_follow(run, *stack);
@@ -81,8 +91,13 @@ impl Scene<'_> {
         if STACKS.iter().filter(|it| !members.contains(it)).any(passes_it_on) {
             return Ok(());
         }
+        // The user has asked to remove a stack that the new templates still read, so there is no new value.
+        let mut planned = run.intent.versions.values().flat_map(|it| self.checker.versions[*it].reads());
+        if run.intent.removes(owner) && planned.any(|(producer, _)| producer == owner) {
+            return Ok(());
+        }
         let what = (Invariant::NothingHeldGoes, "a resource is deleted under a reader in the same run");
-        ensure(!members.contains(&reader) || !self.reads_from(reader, owner, &members), what, detail)
+        ensure(!members.contains(&reader) || !reads(&members), what, detail)
     }
 
     /// Whether a stack has published a read of another one, directly or through some of these stacks.

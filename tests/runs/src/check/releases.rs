@@ -17,7 +17,7 @@ struct Release {
     time: usize,
     /// Who has started it, if it is a deploy that a rollback may undo.
     author: Option<String>,
-    /// All stacks of the run.
+    /// The stacks of the run, without those that only follow.
     members: BTreeSet<StackName>,
     /// Whether the history of the stack is sure to have the run.
     is_certain: bool,
@@ -118,11 +118,13 @@ impl Releases {
         for stack in STACKS {
             let all = self.of(stack);
             let since = &all[all.partition_point(|it| it.time < target.time)..];
-            let has_joined = |it: &Release| it.may_be_first && !it.members.is_disjoint(&target.members);
+            let has_joined = |it: &Release| {
+                it.may_be_first && it.members.contains(&stack) && !it.members.is_disjoint(&target.members)
+            };
             let goes_back = if !named.is_empty() {
                 named.contains(&stack)
             } else if is_alone {
-                since.iter().any(|it| it.run == target.run)
+                target.members.contains(&stack) && since.iter().any(|it| it.run == target.run)
             } else {
                 target.members.contains(&stack) || since.iter().any(has_joined)
             };
@@ -292,7 +294,7 @@ impl Scene<'_> {
                 || before.was_deployed && before.version.is_none(),
             has_imported: intent.adopted.values().any(|it| *it == stack),
             sources: STACKS.into_iter().filter(may_be_source).collect(),
-            members,
+            members: &intent.stacks | &intent.former,
         })
     }
 }

@@ -17,6 +17,10 @@ fn success(what: &str) -> (Invariant, &str) {
     (Invariant::SuccessMeansTheTemplate, what)
 }
 
+fn has_published(run: &Run, stack: StackName) -> bool {
+    COMPLETE.contains(&run.outcome(stack)) || run.outcome(stack) == "deletesPending"
+}
+
 impl Scene<'_> {
     pub(super) fn check_templates(&self) -> Checked {
         for name in STACKS {
@@ -72,10 +76,7 @@ impl Scene<'_> {
             after.version == run.intent.versions.get(&name).copied()
                 && (after.version.is_some() && has_word || removes)
         };
-        let has_to_change = |run: &&Run| {
-            run.intent.versions.contains_key(&name)
-                && (COMPLETE.contains(&run.outcome(name)) || run.outcome(name) == "deletesPending")
-        };
+        let has_to_change = |run: &&Run| run.intent.versions.contains_key(&name) && has_published(run, name);
         let stays = (before.version, &before.parameter) == (after.version, &after.parameter)
             && !runs.iter().any(has_to_change);
         let what = if runs.iter().any(has_to_change) {
@@ -106,9 +107,10 @@ impl Scene<'_> {
             Source::Secret => SECRET.1.to_owned(),
             Source::Leaked => LEAKED.1.to_owned(),
             Source::Read(producer, number) => {
-                // Another run may have changed the output since.
-                let views =
-                    [Some(self.after), (self.runs.len() > 1).then_some(self.before)].into_iter().flatten();
+                // Another run may have changed the output since, and a stack that leaves is read before it goes.
+                let may_differ =
+                    self.runs.len() > 1 || self.runs.iter().any(|run| run.intent.removes(*producer));
+                let views = [Some(self.after), may_differ.then_some(self.before)].into_iter().flatten();
                 return views.filter_map(|view| view.output(*producer, *number)).map(str::to_owned).collect();
             }
             Source::Import(export) => {
@@ -120,8 +122,17 @@ impl Scene<'_> {
         }]
     }
 
-    /// Whether an import or a read may have had a value between two runs that have both changed its stack.
+    /// Whether an import or a read may have had a value between two runs that have both changed its stack. A reader is also left alone
+    /// if it has the value that its producer has then failed to publish.
     fn is_fleeting(&self, source: &Source) -> bool {
+        if let Source::Read(producer, _) = source
+            && self
+                .runs
+                .iter()
+                .any(|run| run.intent.stacks.contains(producer) && !has_published(run, *producer))
+        {
+            return true;
+        }
         let producer = match source {
             Source::Import(export) => self.after.export(export).map(|(exporter, _)| exporter),
             Source::Read(producer, _) => Some(*producer),
@@ -329,7 +340,9 @@ impl Scene<'_> {
         let earlier =
             self.before.export(export).and_then(|(from, _)| self.checker.known(from).origins.get(export));
         let now = self.origins_of_export(export);
+        let exporters = STACKS.iter().filter(|it| self.before.stack(**it).exports.contains_key(export));
         place(self.before) != place(self.after)
+            || exporters.count() > 1
             || self.checker.known(consumer).exporters.get(export).is_some_and(|it| *it != place(self.after))
             || now.iter().any(is_other)
             || earlier.is_some_and(|it| *it != now)
@@ -401,9 +414,10 @@ impl Scene<'_> {
                     success("a consumer does not follow"),
                     detail,
                 )?;
-                let may_be_stale =
-                    stack.imports().iter().any(|it| is_new(it) || self.has_other_origin(name, it))
+                let may_be_stale = stack.imports().iter().any(|it| is_new(it) || self.has_other_origin(name, it))
                         || imports.values().any(|values| values.len() != 1)
+                        // The record of an earlier release does not say which values the stack has.
+                        || !self.checker.releases.has_revision(name)
                         || !self.outdated_reads(self.before, name).is_empty();
                 ensure(
                     !has_followed || may_be_stale || self.has_faults,

@@ -12,7 +12,7 @@ use cdkd_core::protocol::journal::TOKEN_LIFE;
 
 use super::{COMPLETE, Invariant, Scene, Violation};
 use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
-use crate::aws::cloud::{PARAMETER, QUEUE, Refusal, named_by, text};
+use crate::aws::cloud::{Change, Operation, PARAMETER, QUEUE, Refusal, named_by, text};
 use crate::aws::{CDK_BUCKET, LEAKED, SECRET, reference_to};
 use crate::history::Rule;
 use crate::run::{Command, Run};
@@ -154,7 +154,12 @@ impl<'a> PlannedStacks<'a> {
                 let may_be_moving = any(&|it| seen(it).is_moving || seen(it).has_journal);
                 let mut queues = self.going().filter(|id| self.scene.before.resources[id].type_name == QUEUE);
                 let is_guarded = Scene::refuses_loss(self.run) || rule == Some(Rule::NamedDataLoss);
+                // A queue may come into being only now, when the calls of a run that died are finished.
+                let is_recovered = |it: &Change| {
+                    it.actor.recovers && it.operation == Operation::Create && it.type_name == QUEUE
+                };
                 queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
+                    || is_guarded && self.scene.changes.iter().any(is_recovered)
             }
             "ApprovalRequired" if intent.command == Command::Adopt => {
                 intent.options.require_approval == Approval::AnyChange
@@ -241,17 +246,21 @@ impl<'a> PlannedStacks<'a> {
             || (seen.version.is_none() || checker.known(name).is_of_tool) && seen.is_protected
     }
 
-    /// Whether a move that is not finished rules the run out: the app has both of its places, or the resource is to go and its old
-    /// stack is not in the run.
+    /// Whether a move that is not finished rules the run out: the app has both of its places, the resource is to go and its old
+    /// stack is not in the run, or it is to go back and its new stack is not in the run.
     fn is_kept_by_move(&self) -> bool {
         let has = |name: &StackName, path: &str| {
             self.planned
                 .get(name)
                 .is_some_and(|stack| stack.resources.iter().any(|(slot, it)| it.path(*slot) == path))
         };
+        let is_kept_outside = |target: StackName, id: &str| {
+            !self.planned.contains_key(&target)
+                && self.scene.before.stack(target).ids.values().any(|it| it == id)
+        };
         STACKS.iter().any(|name| {
             self.scene.before.stack(*name).departures.iter().any(|it| {
-                has(name, &it.from) && has(&it.to.0, &it.to.1)
+                has(name, &it.from) && (has(&it.to.0, &it.to.1) || is_kept_outside(it.to.0, &it.id))
                     || !self.planned.contains_key(name) && self.going().any(|id| id == it.id)
             })
         })
@@ -410,10 +419,16 @@ impl<'a> PlannedStacks<'a> {
         let (mut removed, mut changed) = (BTreeSet::new(), BTreeSet::new());
         for (name, stack) in &self.planned {
             for (export, value) in &self.scene.before.stack(*name).exports {
-                let earlier = || self.scene.checker.traces(*name).filter_map(|it| it.exports.get(export));
+                let mut earlier: Vec<_> =
+                    self.scene.checker.traces(*name).filter_map(|it| it.exports.get(export)).collect();
+                // No template has a retired export any more.
+                if self.scene.before.stack(*name).retired.contains(export) {
+                    earlier
+                        .extend(self.scene.checker.versions.iter().filter_map(|it| it.exports.get(export)));
+                }
                 match stack.exports.get(export) {
                     // An export that enters or leaves the nested stack changes stacks.
-                    Some(now) if earlier().all(|it| it.is_nested == now.is_nested) => {
+                    Some(now) if earlier.iter().all(|it| it.is_nested == now.is_nested) => {
                         changed.extend((self.value(*name, &now.value) != *value).then_some(export.as_str()));
                     }
                     _ => drop(removed.insert(export.as_str())),
@@ -474,7 +489,9 @@ impl<'a> PlannedStacks<'a> {
                 .iter()
                 .any(|it| checker.known(*it).is_of_tool && checker.owns(*it, before.resources[id].serial))
                 || before.resources[id].type_name != PARAMETER;
-            retired.iter().any(is_named) && is_traced && !self.planned.iter().any(has_slot) && !intent.moves
+            let moves = intent.moves
+                || STACKS.iter().any(|it| before.stack(*it).departures.iter().any(|it| it.id == *id));
+            retired.iter().any(is_named) && is_traced && !self.planned.iter().any(has_slot) && !moves
         };
         let going: BTreeSet<String> = self.going().filter(|id| !is_spared(id)).collect();
         let in_cloudformation = before.cloudformation.by_name.iter().any(|(name, stack)| {

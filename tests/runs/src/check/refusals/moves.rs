@@ -33,7 +33,13 @@ impl PlannedStacks<'_> {
         let is_impossible = |it: &&Candidate<'_>| {
             self.is_ambiguous(it, &asked) || self.enters_expiring_stack(it) || self.is_replaced_on_its_way(it)
         };
-        asked.iter().any(is_impossible) || self.leaves_something_unlisted()
+        asked.iter().any(is_impossible) || self.leaves_something_unlisted() || self.lists_unselected_stack()
+    }
+
+    /// Whether the mapping file names a stack that the app has, and that the run does not select.
+    fn lists_unselected_stack(&self) -> bool {
+        let intent = &self.run.intent;
+        intent.listed.iter().any(|from| intent.unselected.iter().any(|stack| from.starts_with(*stack)))
     }
 
     /// Whether a run that has not come to its end has touched a resource that is to move.
