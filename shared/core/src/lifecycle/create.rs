@@ -7,6 +7,7 @@ use super::engine::{Engine, RecordedResource, finish, put};
 use super::target::Target;
 use crate::error::{Error, Result};
 use crate::json;
+use crate::json::strings;
 use crate::plan::identity::{self, Described, ResourceIdentity};
 use crate::plan::ownership::can_be_marked;
 use crate::plan::{self, RequiredChange, Step};
@@ -191,6 +192,11 @@ impl Engine<'_> {
                 request.unused_name = Some(wanted.identifier.clone().unwrap_or_default());
             }
             request.identifier = wanted.identifier;
+        }
+        // AWS may make the identifier of a parent's name, as for the alias of a function.
+        if request.unused_name.is_none() {
+            request.unused_name =
+                new_ids.iter().find(|id| strings(&request.body).any(|text| text == *id)).cloned();
         }
         if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
