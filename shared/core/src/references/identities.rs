@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::resource_types::holds_data;
 use crate::schema;
+use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 
 /// The physical ids and ARNs of the resources that stay, each with its logical id.
@@ -43,6 +44,10 @@ impl Remaining {
         } else {
             let is_of_parent = |text: &str| state.dependency_ids().any(|id| owners(text).contains(&id));
             found.retain(|text| !is_given_to(state, text) && !is_of_parent(text));
+        }
+        // The outputs of a nested stack name what is in it, or what it was given.
+        if state.resource_type() == NESTED {
+            return found;
         }
         let is_distinctive = |text: &&str| {
             text.len() >= 8
