@@ -43,7 +43,7 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     // The first deploy has no role to keep, and a destroy needs its role for what it may leave behind.
     let is_new = !deploy.deployed
         && deploy.revision.is_none()
-        && record.resources().all(|(_, state)| state.resource_type() == NESTED);
+        && record.resources().all(|(_, state)| state.resource_type() == NESTED || state.arrival().is_some());
     if is_new || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
         record.set_deploy(&Deploy { role, attempt: None, ..deploy });
     } else {
