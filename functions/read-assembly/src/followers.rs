@@ -10,6 +10,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::revision::is_lacking;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::followers::Producers;
+use cdkd_core::state::ResourceLocation;
 use cdkd_core::{Code, Result};
 
 use crate::IN_FLIGHT;
@@ -52,10 +53,23 @@ pub(crate) async fn add(
                     .push(format!("{key} cannot be redeployed: a failed run has deleted `{id}`"));
                 continue;
             }
+            // Its revision would claim the resource, and its exports, a second time.
+            if let Some(to) = kept.departed.iter().find(|to| is_deployed_to(selection, &key, to)) {
+                selection
+                    .notices
+                    .push(format!("{key} cannot be redeployed: one of its resources has moved to `{to}`"));
+                continue;
+            }
             followers.extend(as_selected(invocation, &key, kept.stack)?);
             members.insert(key.clone(), Member { reason: StackReason::Follower, ..kept.member });
             last.insert(key);
         }
     }
     selection.add(followers, &producers.0)
+}
+
+/// Whether the run has the place to which a resource of a stack has moved.
+fn is_deployed_to(selection: &Selection, from: &RecordKey, to: &ResourceLocation) -> bool {
+    let target = RecordKey::new(to.stack.clone(), from.region.clone());
+    selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(&to.logical_id))
 }

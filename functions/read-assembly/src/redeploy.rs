@@ -15,7 +15,7 @@ use cdkd_core::plan::Recorded;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
 use cdkd_core::run::planning::followers::deleted_resource;
-use cdkd_core::state::Record;
+use cdkd_core::state::{Record, ResourceLocation};
 use cdkd_core::{Code, Error, Result};
 
 use crate::members::{Member, Members};
@@ -27,6 +27,8 @@ pub(crate) struct Kept {
     pub member: Member,
     /// A resource of the revision that a failed run has deleted.
     pub deleted: Option<String>,
+    /// Where the resources are whose moves out of the stack are not finished.
+    pub departed: Vec<ResourceLocation>,
     /// The logical ids of the resources that were left out.
     forgotten: Vec<String>,
 }
@@ -113,6 +115,7 @@ pub(crate) async fn read_stack(
         stack: revision.description(),
         member,
         deleted: deleted_resource(&record, &revision),
+        departed: record.departures().into_iter().map(|(_, to)| to).collect(),
         forgotten,
     })
 }

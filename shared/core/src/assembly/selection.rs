@@ -243,6 +243,15 @@ impl SelectedStack {
         pseudo(&self.key(), &self.account, &self.notification_arns)
     }
 
+    /// Whether the templates have a resource. The id of one in a nested stack begins with the path of that stack.
+    pub fn has_resource(&self, id: &str) -> bool {
+        let (path, logical_id) = crate::state::tree::parts(id);
+        let nested = self.nested.get(path).map(|nested| &nested.template);
+        let template = if path.is_empty() { Some(&self.template) } else { nested };
+        let template = template.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(bytes).ok());
+        template.is_some_and(|template| template["Resources"].get(logical_id).is_some())
+    }
+
     /// The key of the record under which the stack is deployed.
     pub fn key(&self) -> RecordKey {
         RecordKey::new(self.name.clone(), self.region.clone())
