@@ -12,6 +12,7 @@ use crate::plan::provenance::fingerprint;
 use crate::references::edges::Edge;
 use crate::references::export_state::lock_of;
 use crate::references::holds;
+use crate::references::imports::Reads;
 use crate::run::RunOperation;
 use crate::safeguard::Safeguard;
 use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
@@ -72,6 +73,7 @@ impl Uses {
         if operation != RunOperation::Destroy {
             held.append(&mut exported);
         }
+        let after_moves = readers_of_moved_resources(&records);
         for (user, record) in records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let sources = imports.iter().filter_map(|it| source(&it.source_stack, &it.source_region));
@@ -97,7 +99,7 @@ impl Uses {
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
         for (user, producer) in
-            [strong, returning, held, moving, weak, declared, exported].into_iter().flatten()
+            [strong, returning, held, moving, weak, after_moves, declared, exported].into_iter().flatten()
         {
             if !uses.reaches(producer, user) {
                 uses.add(user, producer);
@@ -210,6 +212,25 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
         held.extend(of_names.map(|owner| (at, *owner)));
     }
     (held, exported)
+}
+
+/// Returns the readers whose values name a resource that has moved since, each with the new stack of that resource.
+fn readers_of_moved_resources(records: &[(usize, &Record)]) -> Pairs {
+    let mut pairs = Pairs::new();
+    for &(owner, record) in records {
+        let values = record.resources().map(|(_, state)| state.former_outputs());
+        let values: Vec<_> = values.filter(|values| !values.is_empty()).collect();
+        if values.is_empty() {
+            continue;
+        }
+        for &(reader, record) in records {
+            let Ok(reads) = Reads::of(record) else { continue };
+            if reads.output_reads.iter().any(|read| values.iter().any(|it| reads.may_have(read, it))) {
+                pairs.insert((reader, owner));
+            }
+        }
+    }
+    pairs
 }
 
 #[cfg(test)]
