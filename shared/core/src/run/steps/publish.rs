@@ -190,6 +190,10 @@ pub(crate) fn record_outputs(
     let mut left = false;
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
+        // An export that a failed run has withdrawn returns as a retired one, if the plan keeps what it names.
+        let mut lost: Vec<String> = record.withdrawing().keys().cloned().collect();
+        lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
+        export_state::take_back_except(record, &lost);
         export_state::remember_old_values(record, published, &plan.untraced);
         export_state::publish(record, published, held.iter().chain(plan.retired.keys()).map(String::as_str));
         origins::update(record, &published.origins, &plan.inferred);

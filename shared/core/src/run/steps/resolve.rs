@@ -441,12 +441,15 @@ impl UnplannedStack {
         let new = |path: &str| Record::new(&key_of(self.key(), path));
         let mut parts = IndexMap::new();
         {
+            let retired = self.record.retired();
             let foreseen = plan::PlannedResources::new(&self.record, &plan);
             let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
             for (path, stack) in tree.stacks() {
                 let mut listing = exports::listing(&tree.outputs(path, known)?);
-                let certain =
+                let mut certain =
                     find_doubts(&mut listing, |doubt| foreseen.doubting(doubt, || tree.outputs(path, known)));
+                // A retired export that returns may have the same value, and name other resources.
+                certain.retain(|name| !retired.contains_key(name));
                 let of = |template: &Template| {
                     listing.references(&template.output_references(&stack.conditions)).within(path)
                 };
