@@ -8,7 +8,7 @@ use crate::name::RecordKey;
 use crate::protocol::handshake::StackIntent;
 use crate::references::dependents::{self, How};
 use crate::references::export_state::{self, lock_of};
-use crate::references::exports::Withdrawal;
+use crate::references::exports::{Why, Withdrawal};
 use crate::references::proxy;
 use crate::references::scan::{self, Consumer, Intent};
 use crate::run::steps::prepare::{PreparedStack, held};
@@ -19,6 +19,11 @@ impl Deployment {
     fn lost_exports(&self) -> Vec<String> {
         let lost = self.planned.difference().lost().into_iter();
         lost.filter(Withdrawal::affects_all_importers).map(|export| export.name).collect()
+    }
+
+    /// Whether an export goes to a nested stack, or comes from one.
+    pub(super) fn moves_export(&self) -> bool {
+        self.planned.difference().withdrawn.iter().any(|export| export.why == Why::Moves)
     }
 
     pub(super) fn takes_from_others(&self) -> bool {

@@ -12,7 +12,7 @@ use crate::name::RecordKey;
 use crate::plan::show::{self, ReaderEffect};
 use crate::plan::{Operation, Step};
 use crate::references::abridged;
-use crate::references::edges::{Edge, EdgeKind, Edges, Extract};
+use crate::references::edges::{EdgeKind, Edges, Extract};
 use crate::references::export_state::lock_of;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Reader};
@@ -207,6 +207,10 @@ impl RunPlan<'_> {
         if stack.deletes_moved_resource() && self.stacks.len() > 1 {
             return true;
         }
+        // A nested stack does not know the earlier values of an export that it takes over, so these may name anything.
+        if stack.deployment().is_some_and(Deployment::moves_export) && self.stacks.len() > 1 {
+            return true;
+        }
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
@@ -220,8 +224,9 @@ impl RunPlan<'_> {
     /// Returns the stacks that keep an old value of a stack, or lose what it names, because the run gives them no other.
     pub(super) fn affected_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
         let mut readers = readers::of(stack.key(), &around.records);
-        readers.retain(|reader| !self.has(reader.key) || self.still_reads(reader.key, stack));
-        let mut affected = self.importers_behind_read(stack, around);
+        readers.retain(|reader| !self.has(reader.key));
+        let mut affected = self.readers_in_run(stack);
+        affected.extend(self.importers_behind_read(stack, around));
         affected.extend(self.distant_readers(stack, around));
         let proxy_outputs = stack.record().proxy_outputs();
         if readers.is_empty() && proxy_outputs.is_empty() {
@@ -247,16 +252,15 @@ impl RunPlan<'_> {
         affected
     }
 
-    /// Whether the template of a stack in the run reads from one that leaves.
-    fn still_reads(&self, reader: &RecordKey, source: &StackPlan) -> bool {
-        if !source.reason().leaves() {
-            return false;
+    /// Returns the stacks of the run whose templates read from one that leaves.
+    fn readers_in_run(&self, source: &StackPlan) -> Vec<show::Reader> {
+        let mut found = Vec::new();
+        for Deployment { stack, planned } in self.deployments().filter(|_| source.reason().leaves()) {
+            let reads = planned.parts.values().flat_map(|part| Reader::all_of(stack.key(), &part.reads));
+            let from_source = reads.filter(|reader| reader.producer() == *source.key());
+            found.extend(from_source.map(|reader| shown(reader.key, reader.output, ReaderEffect::Loses)));
         }
-        let root = lock_of(reader);
-        let own = self.deployments().filter(|deployment| *deployment.stack.key() == root);
-        let parts = own.flat_map(|deployment| deployment.planned.parts.values());
-        let mut edges = parts.flat_map(|part| Edge::of(&root, &part.reads));
-        edges.any(|edge| edge.kind == EdgeKind::Read && edge.producer == *source.key())
+        found
     }
 
     /// Returns the stacks outside of the run that import what a stack has read from another one, and lose what it names. The read
