@@ -368,25 +368,30 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
             code: "InternalFailure",
             message: "the service was called already, so Cloud Control cannot take over".to_owned(),
         },
-        Err(stop) => {
+        Err(Stop::Refused(last))
             if task.operation == Operation::Create
                 && calls.made.is_none()
-                && has_unknown_maker(responses, &stop)
-            {
-                calls.made =
-                    schema::lookup(task.type_name).and_then(|it| schema::identifier(&it, task.desired));
+                && has_unknown_maker(responses, &last) =>
+        {
+            Next::Failed {
+                identifier: schema::lookup(task.type_name)
+                    .and_then(|it| schema::identifier(&it, task.desired)),
+                code: UNKNOWN_OWNER,
+                message: format!("{}: {}", last.code, last.message),
             }
-            calls.stopped(stop)
         }
+        Err(stop) => calls.stopped(stop),
     }
 }
 
+/// The code of a create that names a resource which may be its own or somebody else's.
+pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
+
 /// Whether a create has found that its resource exists, and could not ask who has made it. The client may have repeated a request
 /// whose response was lost, so the failure has to name the resource (rule P2).
-fn has_unknown_maker(responses: &[ServiceResult], stop: &Stop) -> bool {
+fn has_unknown_maker(responses: &[ServiceResult], last: &Refusal) -> bool {
     let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
-    matches!(stop, Stop::Refused(last) if !says_exists(last))
-        && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
+    !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
 }
 
 /// Returns the properties that a resource has after a patch. cdkd patches whole properties only.

@@ -66,8 +66,10 @@ fn physical_id(state: &ResourceState, identifier: &str) -> String {
 /// echo of somebody else's name, so the resource state says whether there is a proof (rule P2).
 pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<PendingDelete> {
     let identifier = named.or(intent.identifier.as_deref()).filter(|identifier| !identifier.is_empty())?;
-    // Only Cloud Control names what it has not made.
-    let is_made = named.is_some() && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
+    // Only Cloud Control names what it has not made, and a service that could not tell.
+    let is_made = named.is_some()
+        && code != crate::services::UNKNOWN_OWNER
+        && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
     let has_collided = Fault::of_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
     if intent.operation != Operation::Create || has_collided && !is_made {
         return None;
@@ -171,6 +173,10 @@ mod tests {
             |intent: &Intent| Remnant::of(&remnant(intent, Some("url/q"), "Throttling").unwrap().state);
         assert_eq!(proof(&create), Some(Remnant::Unproven));
         assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Remnant::Proven));
+        let by_service = Intent { provider: Some(ProviderKind::Service), ..create.clone() };
+        assert_eq!(proof(&by_service), Some(Remnant::Proven));
+        let of_anybody = remnant(&by_service, Some("url/q"), crate::services::UNKNOWN_OWNER).unwrap();
+        assert_eq!(Remnant::of(&of_anybody.state), Some(Remnant::Unproven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
         assert_eq!(left(&create, "q", "ResourceConflict"), None);
         assert_eq!(left(&intent("1", Operation::Update), "q", "NotStabilized"), None);
