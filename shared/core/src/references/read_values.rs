@@ -13,6 +13,9 @@ use crate::state::{CURRENT_VERSION, CfnOutputRead, OutputRead, ReadValues, Recor
 /// Stands for a value that was read by a release or a tool that does not note values.
 const UNKNOWN: &str = "unknown";
 
+/// Stands for the name of every output of a stack.
+pub(crate) const ANY_OUTPUT: &str = "*";
+
 /// How the values that a reader has compare with a value of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Match {
@@ -40,8 +43,14 @@ impl Reads {
     /// Whether the stack may have got one of these values by a read.
     pub fn may_have(&self, read: &OutputRead, values: &ReadValues) -> bool {
         let id = read.id();
+        let held = self.read_values.get(&id);
+        let of_any_output =
+            values.get(&OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() }.id());
+        if held.zip(of_any_output).is_some_and(|(held, digests)| !held.is_disjoint(digests)) {
+            return true;
+        }
         let Some(digests) = values.get(&id) else { return false };
-        self.read_values.get(&id).is_none_or(|held| held.contains(UNKNOWN) || !held.is_disjoint(digests))
+        held.is_none_or(|held| held.contains(UNKNOWN) || !held.is_disjoint(digests))
     }
 }
 

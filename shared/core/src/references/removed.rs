@@ -81,6 +81,11 @@ impl RemovedResources {
         self.resources.is_empty()
     }
 
+    /// Returns the texts that identify the resources.
+    pub(crate) fn identities(&self) -> impl Iterator<Item = &str> {
+        self.resources.iter().flat_map(|it| &it.texts).map(String::as_str)
+    }
+
     pub(super) fn logical_ids(&self) -> impl Iterator<Item = &str> {
         self.resources.iter().map(|it| it.logical_id.as_str())
     }

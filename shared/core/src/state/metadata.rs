@@ -70,7 +70,8 @@ pub(crate) struct OwnMetadata {
     pub arrival: Field<Verbatim<Arrival>>,
     /// The last other stack to which the resource has belonged.
     pub former_stack: Field<StackName>,
-    /// The outputs of its former stacks that have named the resource, in the form of `readValues`. Their readers have its name.
+    /// The outputs of its former stacks that have named the resource, in the form of `readValues`. Their readers have its name. The
+    /// output `*` stands for any, and has the id and the attributes of the resource.
     pub former_outputs: Field<Verbatim<ReadValues>>,
     #[serde(flatten)]
     unknown: Object,

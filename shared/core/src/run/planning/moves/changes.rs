@@ -10,6 +10,7 @@ use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
 use crate::provider::single_resource_stack::keep_id_in_stack;
 use crate::references::extract::digest;
+use crate::references::read_values::ANY_OUTPUT;
 use crate::references::removed::RemovedResources;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
@@ -63,19 +64,21 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     changes
 }
 
-/// Returns the outputs of a stack that name one of its resources (rule G13).
+/// Returns the outputs of a stack that name one of its resources (rule G13). A reader may also have got the id or an attribute from
+/// an output that is gone or has changed since.
 fn outputs_naming(key: &RecordKey, record: &Record, id: &str, state: &ResourceState) -> ReadValues {
     let resource = RemovedResources::new(record, [id.to_owned()].into(), &[(id, String::new(), state)]);
     let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());
-    let entry = |(output_name, value)| {
-        let read = OutputRead {
-            source_stack: key.stack.to_string(),
-            source_region: key.region.to_string(),
-            output_name,
-        };
-        (read.id(), [digest(&value)].into())
+    let read = |output_name: &str| OutputRead {
+        source_stack: key.stack.to_string(),
+        source_region: key.region.to_string(),
+        output_name: output_name.to_owned(),
     };
-    outputs.map(entry).collect()
+    let mut found: ReadValues =
+        outputs.map(|(name, value)| (read(&name).id(), [digest(&value)].into())).collect();
+    let identities = resource.identities().map(|text| digest(&text.into()));
+    found.insert(read(ANY_OUTPUT).id(), identities.collect());
+    found
 }
 
 /// Returns the resource states that have left a stack in these moves.
