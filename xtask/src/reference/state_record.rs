@@ -46,7 +46,8 @@ fn json_type(rust: &str, items: &[String], sections: &mut Vec<String>) -> String
         "String" | "Digest" | "RoleArn" | "StackName" => "string".to_owned(),
         _ if declaration(items, &format!("enum {name} ")).is_some() => "string".to_owned(),
         _ => {
-            if let Some(alias) = declaration(items, &format!("type {name} = (.*);")) {
+            let newtype = || declaration(items, &format!(r"struct {name}\(pub (.*)\);"));
+            if let Some(alias) = declaration(items, &format!("type {name} = (.*);")).or_else(newtype) {
                 return json_type(&alias[3], items, sections);
             }
             if !sections.iter().any(|section| section == name) {
