@@ -136,17 +136,17 @@ fn g13_a_reader_is_known_when_its_producer_is_adopted_after_it() {
     let api = world.aws.api();
     let store = |queue: &str| Stack::new("LateNet", &template(queue, &["Name"]));
     let mut resources = json!({ "P": setting(&read("LateNet", "Name", None)) });
-    in_cloudformation(api, "LateNet", store("late-one"));
-    world.deploy(Stack::with("LateReader", &resources));
+    in_cloudformation(api, "LateNet", store("adopted-late-one"));
+    world.deploy(Stack::with("AdoptedLateReader", &resources));
     adopt(&world, &["LateNet"]).output();
 
-    let planned = world.deploy_with(store("late-two"), json!({ "options": { "dryRun": true } }));
-    assert_eq!(world.result(&planned)["shown"][0]["readers"][0]["stack"], "LateReader");
+    let planned = world.deploy_with(store("adopted-late-two"), json!({ "options": { "dryRun": true } }));
+    assert_eq!(world.result(&planned)["shown"][0]["readers"][0]["stack"], "AdoptedLateReader");
     resources["Bad"] = setting(&json!("late-fails"));
     world.fail(PARAMETER, "CREATE", "late-fails");
     world
-        .try_deploy([store("late-two"), Stack::with("LateReader", &resources)])
+        .try_deploy([store("adopted-late-two"), Stack::with("AdoptedLateReader", &resources)])
         .refused("ProvisioningFailed");
-    assert_eq!(world.held("LateReader"), "late-one");
-    assert!(lives(&world, "late-one"));
+    assert_eq!(world.held("AdoptedLateReader"), "adopted-late-one");
+    assert!(lives(&world, "adopted-late-one"));
 }

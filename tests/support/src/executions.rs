@@ -90,9 +90,9 @@ impl Api {
         })
     }
 
-    /// Waits up to five minutes for an execution to end.
+    /// Waits up to ten minutes for an execution to end. On a busy machine, a run of a hundred stacks may take five.
     pub fn wait(&self, execution: &str) -> Result<Outcome> {
-        self.wait_at_most(execution, Duration::from_mins(5))
+        self.wait_at_most(execution, Duration::from_mins(10))
     }
 
     /// Waits for an execution to end. If it takes longer than `timeout`, the error names its last event.
