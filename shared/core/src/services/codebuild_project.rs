@@ -93,7 +93,7 @@ const EXISTS: &str = "ResourceAlreadyExistsException";
 fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
     let name = text(project, "Name");
     let input = Value::Object(settings(project, |_| true));
-    if calls.try_call(CodeBuild.idempotent("CreateProject"), input, &[EXISTS])?.is_none() {
+    if calls.try_call(CodeBuild.action("CreateProject"), input, &[EXISTS])?.is_none() {
         let there = read(calls, name)?;
         let tags = items(&there, "tags").into_iter();
         let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));

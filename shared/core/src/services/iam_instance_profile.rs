@@ -21,7 +21,7 @@ fn create(calls: &mut Calls<'_>, profile: &Value) -> Step<Value> {
     let mut input = pick(profile, &["InstanceProfileName", "Path"]);
     // CloudFormation has no tags for this type, but IAM has.
     input.insert("Tags".into(), json!([{ "Key": MARK, "Value": calls.task.mark }]));
-    let action = Iam.idempotent("CreateInstanceProfile");
+    let action = Iam.action("CreateInstanceProfile");
     let made = if let Some(made) = calls.try_call(action, Value::Object(input), &["EntityAlreadyExists"])? {
         made
     } else {

@@ -34,8 +34,7 @@ fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
     let mut input =
         pick(role, &["RoleName", "Path", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"]);
     input.insert("AssumeRolePolicyDocument".into(), document(&role["AssumeRolePolicyDocument"]));
-    let created =
-        calls.try_call(Iam.idempotent("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
+    let created = calls.try_call(Iam.action("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
     let made = if let Some(made) = created {
         made
     } else {

@@ -28,7 +28,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
         }
     }
     let created =
-        calls.try_call(Logs.idempotent("CreateLogGroup"), input, &["ResourceAlreadyExistsException"])?;
+        calls.try_call(Logs.action("CreateLogGroup"), input, &["ResourceAlreadyExistsException"])?;
     if created.is_none() {
         let there = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
         calls.must_be_ours(&there["tags"])?;

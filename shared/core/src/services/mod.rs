@@ -387,7 +387,7 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
 /// The code of a create that names a resource which may be its own or somebody else's.
 pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
 
-/// Whether a create has found that its resource exists, and could not ask who has made it. The client may have repeated a request
+/// Whether a create has found that its resource exists, and could not ask who has made it. It may be the repeat of a call
 /// whose response was lost, so the failure has to name the resource (rule P2).
 fn has_unknown_maker(responses: &[ServiceResult], last: &Refusal) -> bool {
     let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);

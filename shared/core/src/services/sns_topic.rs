@@ -35,7 +35,7 @@ fn create(calls: &mut Calls<'_>, topic: &Value) -> Step<Value> {
     }
     // This also succeeds if the topic exists with the same tags. One of them is `cdkd:token`, so an earlier
     // try has made the topic.
-    match calls.attempt(Sns.idempotent("CreateTopic"), input)? {
+    match calls.attempt(Sns.action("CreateTopic"), input)? {
         Ok(made) => Ok(json!({ "TopicArn": made["TopicArn"] })),
         Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
         Err(refusal) => Err(Stop::Refused(refusal)),

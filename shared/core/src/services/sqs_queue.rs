@@ -51,13 +51,13 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
         let Err(foreign) = calls.must_be_ours(&tags["Tags"]) else { return Ok(made(calls, url)) };
         // A deleted queue may seem to exist for a minute, and only a create tells the difference. Without tags, it leaves a
         // queue that exists as it is.
-        let probe = calls.attempt(Sqs.idempotent("CreateQueue"), input.clone())?;
+        let probe = calls.attempt(Sqs.action("CreateQueue"), input.clone())?;
         if !probe.is_err_and(|refusal| DELETED.contains(&refusal.code.as_str())) {
             return Err(foreign);
         }
     }
     input["tags"] = tag_map(&items(queue, "Tags")).into();
-    let create = Sqs.idempotent("CreateQueue");
+    let create = Sqs.action("CreateQueue");
     let created =
         match calls.repeat(TRIES_AFTER_DELETE, |calls| calls.try_call(create, input.clone(), DELETED))? {
             Some(created) => created,
