@@ -23,7 +23,7 @@ pub mod exports;
 pub mod extract;
 pub mod foreign_readers;
 pub mod holds;
-mod identities;
+pub(crate) mod identities;
 pub mod imported;
 pub mod imports;
 pub mod index;

@@ -5,20 +5,26 @@
 //! 2. Once all of these are saved, [`arrivals`] are written straight into the records, where other stacks can see them. From this
 //!    write on, the resource belongs to its new stack.
 
+use std::collections::BTreeSet;
+
+use indexmap::{IndexMap, IndexSet};
+
 use super::Move;
+use crate::json::strings;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
 use crate::provider::single_resource_stack::keep_id_in_stack;
 use crate::references::extract::digest;
+use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
 use crate::references::removed::RemovedResources;
+use crate::schedule::reachable;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
 /// Returns the first changes of a stack.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let put = |(logical_id, state): (String, ResourceState)| Change::Put { logical_id, state };
-    let nested: indexmap::IndexMap<_, _> =
-        moves.iter().filter(|it| it.enters(key)).flat_map(|it| &it.nested).collect();
+    let nested: IndexMap<_, _> = moves.iter().filter(|it| it.enters(key)).flat_map(|it| &it.nested).collect();
     let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
     let own: Vec<&Move> = moves.iter().filter(|it| it.leaves(key)).collect();
     if own.is_empty() {
@@ -103,6 +109,8 @@ pub fn arrivals(
     moves: &[Move],
 ) -> Vec<Change> {
     let mut changes = Vec::new();
+    // The arriving resources that each resource of the stack names.
+    let mut used = IndexMap::<&str, Vec<String>>::new();
     for (moved, state) in
         in_transit.iter().filter(|(it, _)| it.enters(key) && record.view(&it.to.logical_id).is_none())
     {
@@ -123,7 +131,31 @@ pub fn arrivals(
         let mut state = state.clone().arrived(&moved.from, &moved.to);
         dependencies.extend(state.dependencies().iter().filter_map(came_along));
         state.set_dependencies(&dependencies);
+        if moved.crosses() {
+            for user in users_of(record, &moved.to.logical_id, &state) {
+                used.entry(user).or_default().push(moved.to.logical_id.clone());
+            }
+        }
         changes.push(Change::Put { logical_id: moved.to.logical_id.clone(), state });
     }
+    for (user, arrived) in used {
+        let Some(mut state) = record.resource(user) else { continue };
+        let dependencies: IndexSet<String> = state.dependencies().into_iter().chain(arrived).collect();
+        state.set_dependencies(&Vec::from_iter(dependencies));
+        changes.push(Change::Put { logical_id: user.to_owned(), state });
+    }
     changes
+}
+
+/// Returns the resources of a stack that name one which arrives there. They have got its name through an import or a read, so no
+/// dependency says yet that they have to be deleted first.
+fn users_of<'r>(record: &'r Record, id: &str, arriving: &ResourceState) -> Vec<&'r str> {
+    let resource = RemovedResources::new(record, BTreeSet::new(), &[(id, String::new(), arriving)]);
+    let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
+    let further = |id: &String| record.view(id).map(ResourceState::dependencies).unwrap_or_default();
+    let built_on = reachable(arriving.dependencies(), further);
+    let is_user = |(id, state): &(&str, &ResourceState)| {
+        !built_on.contains(*id) && strings(state.properties()).any(is_name)
+    };
+    record.resources().filter(is_user).map(|(id, _)| id).collect()
 }
