@@ -19,8 +19,6 @@ pub enum Pin {
     OtherCode,
     /// The record does not say which code the version has, for example after an adoption.
     UnknownCode,
-    /// The snapshot comes from another stack, which may still use it.
-    Moving,
 }
 
 impl Pin {
@@ -30,7 +28,6 @@ impl Pin {
             Self::SeveralSnapshots => "the template has several of them",
             Self::OtherCode => "a new one would release other code",
             Self::UnknownCode => "cdkd does not know whether a new one would release other code",
-            Self::Moving => "it moves to another stack in this deploy",
         };
         format!(
             "`{snapshot}` keeps an earlier state of `{source}`, because {reason}; the resources of other stacks whose values it has \
@@ -62,7 +59,7 @@ impl Pins<'_> {
         match capture.code_change(state, self.record, steps) {
             CodeChange::Differs => Some(Pin::OtherCode),
             CodeChange::Unknown => Some(Pin::UnknownCode),
-            CodeChange::Same => self.comes_from_other_stack(state).then_some(Pin::Moving),
+            CodeChange::Same => None,
         }
     }
 
@@ -93,10 +90,5 @@ impl Pins<'_> {
     fn needs_type(self, needs: &[String], subject: &ResourceState) -> bool {
         let mut resources = needs.iter().filter_map(|need| self.tree.resource(need));
         resources.any(|(_, resource)| resource.type_name == subject.resource_type())
-    }
-
-    fn comes_from_other_stack(self, state: &ResourceState) -> bool {
-        let root = self.tree.stack("").ok();
-        state.arrival().zip(root).is_some_and(|(arrival, root)| arrival.from.stack != root.key.stack)
     }
 }

@@ -124,13 +124,13 @@ fn p36_one_of_several_versions_is_pinned_unless_its_id_has_a_hash() {
 }
 
 #[test]
-fn p33_a_version_is_not_replaced_while_it_changes_stacks() {
+fn p33_a_version_follows_its_function_while_it_changes_stacks() {
     let place = |stack: &str| -> ResourceLocation {
         serde_json::from_value(json!({"stack": stack, "logicalId": HANDWRITTEN})).unwrap()
     };
     let case = released(HANDWRITTEN, &function("1", "new"));
     let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&place("Former"), &place("Web"));
-    assert!(fate(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN).contains("moves to another stack"));
+    assert_eq!(fate(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN), "replace");
 }
 
 #[test]

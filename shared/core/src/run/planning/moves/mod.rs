@@ -27,6 +27,7 @@ pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
+use crate::plan::snapshots::has_sources;
 use crate::plan::{Operation, Plan, identity, is_wanted_in};
 use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
@@ -79,8 +80,11 @@ impl Move {
     }
 
     /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
+    ///
+    /// A [snapshot](crate::plan::snapshots) has to follow its source, which may change as it moves. The clean-up deletes the old
+    /// one once the former stack has let go of it.
     pub fn check(&self, plan: &Plan) -> Result<()> {
-        if !self.crosses() || !self.enters(&plan.key) {
+        if !self.crosses() || !self.enters(&plan.key) || has_sources(&self.type_name) {
             return Ok(());
         }
         let Some(step) = plan.applies.iter().find(|step| step.id == self.to.logical_id) else {
