@@ -55,7 +55,7 @@ pub fn check(cloud: &mut Cloud, played: &Played, was_torn: bool) -> Result<(), V
     note_named(cloud, played);
     ownership(cloud).map_err(of(Invariant::Ownership))?;
     upper_bound(cloud, played).map_err(of(Invariant::PlanIsAnUpperBound))?;
-    imports_stay(played).map_err(of(Invariant::NothingHeldGoes))?;
+    imports_stay(cloud, played).map_err(of(Invariant::NothingHeldGoes))?;
     if let Some(error) = played.error.as_ref().filter(|_| played.outcome != "destroyed") {
         ensure(failures::has_reason(cloud, played, error), || format!("the run fails: {error}"))
             .map_err(of(Invariant::NoNeedlessRefusal))?;
@@ -122,15 +122,19 @@ fn ownership(cloud: &Cloud) -> Checked {
     Ok(())
 }
 
-/// Every export here names a resource, so it has another value only if that was replaced (rule E24).
-fn imports_stay(played: &Played) -> Checked {
-    let changed = played
-        .imported
-        .iter()
-        .find(|(name, value)| played.outputs.get(*name).is_some_and(|now| now != *value));
-    changed.map_or(Ok(()), |(name, _)| {
-        Err(format!("the resource of `{name}` was replaced while another stack imports it"))
-    })
+/// Every export here names a resource, so it has another value only if that was replaced (rule E24). The importer loses nothing if
+/// the old resource is retained.
+fn imports_stay(cloud: &Cloud, played: &Played) -> Checked {
+    for (name, value) in &played.imported {
+        let has_changed = played.outputs.get(name).is_some_and(|now| now != value);
+        let is_retained = cloud.objects.iter().any(|(key, object)| {
+            *value == key.1 && cloud.before.get(key).is_some_and(|before| before.serial == object.serial)
+        });
+        ensure(!has_changed || is_retained, || {
+            format!("the resource of `{name}` was replaced while another stack imports it")
+        })?;
+    }
+    Ok(())
 }
 
 fn upper_bound(cloud: &Cloud, played: &Played) -> Checked {
