@@ -20,6 +20,7 @@ use crate::Output;
 use crate::app_folder::{self, DEFAULT_OUTPUT, is_app};
 use crate::relay::{self, Relayed};
 use crate::settings::{Settings, unusable, variable};
+use crate::stage::Stage;
 use crate::terminal::Terminal;
 
 /// The flags with which the CDK command line tool finds and runs an app.
@@ -45,6 +46,8 @@ pub struct App {
     pub source: Option<PathBuf>,
     pub settings: Settings,
     pub stacks: Vec<String>,
+    /// Whether these are all stacks of a [stage](crate::stage), because the arguments name its assembly and no stack.
+    pub is_whole_stage: bool,
     options: AppOptions,
     /// Whether the settings are those of this app. An assembly of an unknown app, and another command, only borrow them.
     has_own_settings: bool,
@@ -81,9 +84,16 @@ impl App {
         if !options.context.is_empty() || options.output.is_some() {
             return Err(conflict("`--context` and `--output`", &assembly));
         }
+        let stage = Stage::at(&assembly);
+        let is_whole_stage = stage.is_some() && stacks.is_empty();
+        let (assembly, stacks) = match stage {
+            Some(stage) => (stage.assembly.clone(), stage.select(&stacks)?),
+            None => (assembly, stacks),
+        };
         let folder = app_folder::of_assembly(&assembly);
         let settings = Settings::of(folder.as_deref().unwrap_or(Path::new(".")))?;
-        Ok(Self { assembly, source: None, settings, stacks, options, has_own_settings: folder.is_some() })
+        let has_own_settings = folder.is_some();
+        Ok(Self { assembly, source: None, settings, stacks, is_whole_stage, options, has_own_settings })
     }
 
     /// Returns the name of the app in its `cdk.json`.
@@ -106,14 +116,30 @@ impl App {
         // The tool synthesizes nothing if the setting names an assembly.
         let synthesized = settings.text("app")?.filter(|_| options.app.is_none()).map(|app| source.join(app));
         if let Some(assembly) = synthesized.filter(|path| is_assembly(path)) {
-            return Ok(Self { assembly, source: None, settings, stacks, options, has_own_settings: true });
+            return Ok(Self {
+                assembly,
+                source: None,
+                settings,
+                stacks,
+                is_whole_stage: false,
+                options,
+                has_own_settings: true,
+            });
         }
         let assembly = match options.output.clone().or_else(|| variable("CDK_OUTPUT").map(PathBuf::from)) {
             Some(given) => given,
             None => source.join(settings.text("output")?.unwrap_or_else(|| DEFAULT_OUTPUT.to_owned())),
         };
         let has_own_settings = options.app.is_none();
-        Ok(Self { assembly, source: Some(source), settings, stacks, options, has_own_settings })
+        Ok(Self {
+            assembly,
+            source: Some(source),
+            settings,
+            stacks,
+            is_whole_stage: false,
+            options,
+            has_own_settings,
+        })
     }
 
     /// Whether the `cdk.json` of the app says that its assets stay in the storage of `cdk bootstrap`.
@@ -216,22 +242,27 @@ impl App {
     }
 
     fn stacks_in(&self, zip: Option<&ZipBytes<'_>>) -> Result<Assembly> {
-        let (mut manifests, mut folders) = (Vec::new(), vec![String::new()]);
-        while let Some(folder) = folders.pop() {
-            let path = resolve(&folder, "manifest.json")?;
-            let bytes = self
-                .document(zip, &path)?
-                .ok_or_else(|| Error::of(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
-            let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
-            let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
-                ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
-                _ => None,
-            });
-            folders.extend(inner.filter(|inner| manifests.iter().all(|(known, _)| known != inner)));
-            manifests.push((folder, manifest));
-        }
-        Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
+        read_stacks(|path| self.document(zip, path))
     }
+}
+
+/// Reads the manifests of an assembly and of its stages. `document` returns the file at a path, if there is one.
+pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result<Assembly> {
+    let mut manifests = Vec::new();
+    let mut folders = vec![String::new()];
+    while let Some(folder) = folders.pop() {
+        let path = resolve(&folder, "manifest.json")?;
+        let bytes = document(&path)?
+            .ok_or_else(|| Error::of(Code::InvalidAssembly, format!("the assembly has no `{path}`")))?;
+        let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
+        let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
+            ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
+            _ => None,
+        });
+        folders.extend(inner.filter(|inner| manifests.iter().all(|(known, _)| known != inner)));
+        manifests.push((folder, manifest));
+    }
+    Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
 }
 
 fn conflict(argument: &str, assembly: &Path) -> Error {

@@ -38,6 +38,7 @@ mod select;
 mod settings;
 mod show;
 mod stacks;
+mod stage;
 mod storage;
 mod synthesis;
 mod terminal;

@@ -122,6 +122,9 @@ fn is_own(stack: &AssemblyStack, client: &Client) -> bool {
 
 /// Returns the construct paths of the stacks that `--all` stands for. As in the CDK command line tool, stages are left out.
 pub fn top_level(app: &App, client: &Client) -> Result<Vec<String>> {
+    if app.is_whole_stage {
+        return Ok(app.stacks.clone());
+    }
     if !app.stacks.is_empty() {
         return Err(Error::of(Code::InvalidInput, "`--all` cannot be used with names of stacks")
             .hint("leave one of them out"));
@@ -193,7 +196,7 @@ impl Deployed<'_> {
         let app = App::find(self.names, self.options)?;
         app.list(self.region, output, terminal)?;
         let assembly = app.all_stacks()?;
-        if app.stacks.is_empty() && !self.all {
+        if (app.stacks.is_empty() || app.is_whole_stage) && !self.all {
             return Err(Error::of(Code::InvalidInput, "no stack of the app is named")
                 .hint("`cdkdctl list` shows their names, and `--all` selects all"));
         }
