@@ -50,6 +50,13 @@ pub fn check_releasable(
         if let Some(why) = difference {
             return refuse(why, "deploy the app with cdkd first");
         }
+        // A macro may add any export, so the template alone does not tell.
+        if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
+            return refuse(
+                format!("its template no longer has the export `{name}`, which would vanish"),
+                "deploy the app with cdkd first",
+            );
+        }
     }
     Ok(())
 }
