@@ -1548,10 +1548,11 @@ Resources:
                 Effect: Allow
                 Action: [cloudformation:ListExports, cloudformation:DescribeStacks]
                 Resource: "*"
-              # Finds the stacks that import from a proxy stack, and tells proxy stacks from others.
+              # Finds the stacks that import from a proxy stack, tells proxy stacks from others, and makes sure that
+              # CloudFormation does not have what a run deletes.
               - Sid: ProxyStacks
                 Effect: Allow
-                Action: [cloudformation:ListImports, cloudformation:GetTemplate]
+                Action: [cloudformation:ListImports, cloudformation:GetTemplate, cloudformation:DescribeStackResources]
                 Resource: "*"
               # A plan asks Cloud Control whether the fixed names of new resources are taken. That reads with the role
               # cdkd-exec; the function itself cannot change a resource.

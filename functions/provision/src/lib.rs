@@ -296,6 +296,7 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
         wait: deploy.options.wait,
         reads_from_run: config.reads_from_run(key),
         existing: &deploy.stack(key)?.existing,
+        restoration: deploy.stack(key)?.restoration.as_ref(),
         undo: found.undo.as_ref(),
     })
 }

@@ -6,11 +6,12 @@ use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::{GivenParameters, StackConfig};
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::state::AppMembership;
+use cdkd_core::state::{AppMembership, Record};
 
 use crate::adopt::Adoption;
 use crate::former::InheritedParameters;
 use crate::members::Members;
+use crate::owners::Records;
 
 /// All that decides the settings of the stacks, besides their assembly.
 pub(crate) struct Sources<'s> {
@@ -18,6 +19,7 @@ pub(crate) struct Sources<'s> {
     pub allowed_roles: &'s [String],
     pub adoption: &'s Adoption,
     pub members: &'s Members,
+    pub records: &'s Records,
     pub inherited: &'s InheritedParameters,
 }
 
@@ -61,8 +63,11 @@ impl Sources<'_> {
             config.templates.assets.clone_from(&member.assets);
             config.repeated_revision.clone_from(&member.repeated_revision);
             config.expected_revision.clone_from(&member.expected_revision);
+            config.restoration.clone_from(&member.restoration);
         } else if config.adopted.is_some() {
             config.reason = StackReason::Adopted;
+        } else if let Some(record) = self.deployed_dependency(stack) {
+            config.app = record.deploy().and_then(|deploy| deploy.app);
         } else if let (AssemblySource::Upload(_), Some(name)) = (&self.input.source, &self.input.app_name) {
             config.app = Some(AppMembership { name: name.clone(), stage: stack.stage.clone() });
         }
@@ -73,10 +78,22 @@ impl Sources<'_> {
         config
     }
 
+    /// Returns the record of a stack that exists, and that the run has only because another one needs it. Its owner stays.
+    fn deployed_dependency(&self, stack: &SelectedStack) -> Option<&Record> {
+        let key = stack.key();
+        let (_, record) =
+            self.records.iter().find(|(known, _)| stack.included_as_dependency && *known == key)?;
+        record.as_ref().filter(|record| !record.is_new())
+    }
+
     fn take_input(&self, stack: &SelectedStack, config: &mut StackConfig) {
         let input = self.input;
         let key = stack.key();
-        config.existing = input.existing.of(stack.names());
+        // In a rollback, the restoration has the resources that the input names.
+        let is_restored =
+            |id: &String| config.restoration.as_ref().is_some_and(|it| it.retained.contains_key(id));
+        let existing = input.existing.of(stack.names()).into_iter().filter(|(id, _)| !is_restored(id));
+        config.existing = existing.collect();
         config.new_triggers.clone_from(&input.rollback_triggers);
         config.expiry = input.expiry().map(|expiry| (expiry, settings::now()));
         if !input.options.publish_only {

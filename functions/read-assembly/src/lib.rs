@@ -121,7 +121,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         AssemblySource::History(release) => {
             let found;
             (location, members, found) =
-                Box::pin(rollback::read_stacks(&invocation, &run, (&given, &mut input), &release)).await?;
+                Box::pin(rollback::read_stacks(&invocation, &run, &given, &mut input, &release)).await?;
             // A saved plan has to mean the same release after other deploys.
             if release == PREVIOUS {
                 given["stacks"] = found.names.clone().into();
@@ -177,7 +177,9 @@ async fn lay_out(
     let deploys_app = is_deployed && matches!(input.source, AssemblySource::Upload(_));
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
     let mut task = task(invocation, &records, input, &adoption).await?;
-    owners::check_owners(invocation, &selection, input).await?;
+    if rollback.is_none() {
+        owners::check_owners(invocation, &selection, input).await?;
+    }
     let allowed_roles = &invocation.settings.stack_roles;
     let rules = &invocation.settings.rules;
     selection.notices.extend(lasting_stacks(input, &records, rules));
@@ -200,8 +202,14 @@ async fn lay_out(
     }
     let ignored = selection.stacks.iter().filter_map(|stack| stack.role_warning(allowed_roles));
     selection.warnings.extend(ignored.filter(|_| is_deployed));
-    let sources =
-        Sources { input, allowed_roles, adoption: &adoption, members: &members, inherited: &inherited };
+    let sources = Sources {
+        input,
+        allowed_roles,
+        adoption: &adoption,
+        members: &members,
+        records: &records,
+        inherited: &inherited,
+    };
     let templates;
     (task.stacks, templates) = sources.configs(run, &selection.stacks);
     let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();

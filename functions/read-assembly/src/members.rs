@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::restoration::Restoration;
 use cdkd_core::references::edges::{Edge, EdgeKind};
 use cdkd_core::references::imports::Reads;
 use cdkd_core::revision::Revision;
@@ -27,6 +28,8 @@ pub(crate) struct Member {
     pub expected_revision: Option<String>,
     /// In a rollback, the values of the parameters.
     pub restored_parameters: Option<Map<String, Value>>,
+    /// In a rollback, the resources to which it goes back.
+    pub restoration: Option<Restoration>,
 }
 
 impl Member {
@@ -42,6 +45,7 @@ impl Member {
             repeated_revision: None,
             expected_revision: None,
             restored_parameters: None,
+            restoration: None,
         }
     }
 

@@ -17,11 +17,11 @@ use serde_json::Value;
 use crate::IN_FLIGHT;
 
 /// A resource that a run shall take over.
-struct Wanted {
-    key: RecordKey,
-    logical_id: String,
-    type_name: String,
-    physical_id: String,
+pub(crate) struct Wanted {
+    pub key: RecordKey,
+    pub logical_id: String,
+    pub type_name: String,
+    pub physical_id: String,
 }
 
 /// The records of the selected stacks with the resource states of their nested stacks, as far as they have any.
@@ -83,10 +83,15 @@ pub(crate) async fn check_owners(
             physical_id,
         }));
     }
+    check_unowned(invocation, &wanted).await
+}
+
+/// Refuses those of some resources that belong to another stack.
+pub(crate) async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result<()> {
     if wanted.is_empty() {
         return Ok(());
     }
-    for one in &wanted {
+    for one in wanted {
         let (region, id) = (&one.key.region, &one.physical_id);
         if let Some(owner) = invocation.cloudformation.owner(region, &one.type_name, id).await? {
             let hint = format!("take over the whole stack with `cdkdctl adopt {owner}`");

@@ -30,7 +30,8 @@ pub(crate) async fn decide(
 ) -> Result<Moves> {
     let wanted = &task.requests.moves;
     let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
-    if !run.dry_run && !is_unfinished && *wanted == MoveResources::default() {
+    let goes_back = stacks.iter().any(|stack| stack.restoration().is_some());
+    if !run.dry_run && !is_unfinished && !goes_back && *wanted == MoveResources::default() {
         return Ok(Moves::default());
     }
     let (mut mover, account) = (Mover::new(stacks)?, &invocation.settings.account);

@@ -11,6 +11,7 @@ use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::release::Release;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::queue::order::id;
@@ -76,6 +77,7 @@ pub(crate) async fn deploy(
     let watched_since = plan.guards.triggers.as_ref().map(|_| settings::now());
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
+    let release = Release::of(&plan)?;
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
@@ -91,7 +93,8 @@ pub(crate) async fn deploy(
     let listed = async {
         if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&unchanged).await }
     };
-    let (mut run, listed) = futures::try_join!(documents.write(&prepared), listed)?;
+    let logged = invocation.state.log_release(release.as_ref());
+    let (mut run, listed, ()) = futures::try_join!(documents.write(&prepared), listed, logged)?;
     run.documents.extend(listed.documents);
     Ok(PrepareResponse {
         run,

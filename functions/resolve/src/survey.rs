@@ -9,14 +9,14 @@ use cdkd_aws::store::estate::RegionReferences;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::scan::Scan;
-use cdkd_core::run::plan::{RunPlan, Surroundings, Timing, Verdict, judge};
+use cdkd_core::run::plan::{DoomedResource, RunPlan, Surroundings, Timing, Verdict, judge};
 use cdkd_core::run::steps::rules::review_request;
 use cdkd_core::run::steps::watch::Trouble;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Error, Kind, Result};
 
-use crate::read;
+use crate::{each, read};
 
 /// The answers to the questions of a plan.
 #[derive(Default)]
@@ -25,6 +25,7 @@ pub(crate) struct Survey<'v> {
     locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
     importers: BTreeMap<RecordKey, Result<Scan>>,
     partners: BTreeMap<RecordKey, Record>,
+    in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
     alarm: Option<Result<Trouble>>,
 }
 
@@ -66,6 +67,14 @@ impl<'v> Survey<'v> {
             let found = read::records_with(invocation, &key, Vec::new()).await?;
             survey.partners.extend(found.root.map(|record| (key, record)));
         }
+        let doomed = Vec::from_iter(questions.doomed);
+        let answers = each(&doomed, |(key, resources)| in_cloudformation(invocation, key, resources)).await;
+        for ((key, _), answer) in doomed.iter().zip(answers) {
+            // Without the permission to ask, cdkd acts as if there were no CloudFormation.
+            if let Ok(Some(resource)) = lasting(answer)? {
+                survey.in_cloudformation.insert(key.clone(), resource);
+            }
+        }
         if let Some(triggers) = &plan.guards.triggers {
             survey.alarm = lasting(alarms::trouble(invocation, triggers, None).await)?.transpose();
         }
@@ -78,6 +87,7 @@ impl<'v> Survey<'v> {
             locks: self.locks.clone(),
             importers: self.importers.clone(),
             partners: self.partners.clone(),
+            in_cloudformation: self.in_cloudformation.clone(),
             alarm: self.alarm.clone(),
             review: None,
             now: settings::now(),
@@ -94,6 +104,24 @@ impl<'v> Survey<'v> {
         around.review = Some(reviewer::ask(invocation, function, &event).await);
         judge(plan, &around)
     }
+}
+
+/// Returns one of the resources that CloudFormation has. That is so after a release or an adoption that was interrupted.
+async fn in_cloudformation(
+    invocation: &Invocation,
+    key: &RecordKey,
+    resources: &[DoomedResource],
+) -> Result<Option<DoomedResource>> {
+    let cloudformation = &invocation.cloudformation;
+    if !cloudformation.has_resources(&key.region, key.stack.as_str()).await? {
+        return Ok(None);
+    }
+    for resource in resources {
+        if cloudformation.owner(&key.region, &resource.type_name, &resource.physical_id).await?.is_some() {
+            return Ok(Some(resource.clone()));
+        }
+    }
+    Ok(None)
 }
 
 /// Fails with an error that may pass, so that the step is tried again. Any other is an answer, which the verdict reports.

@@ -6,7 +6,8 @@ use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::documents::history::Entry;
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::documents::release::Release;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
@@ -31,10 +32,13 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let mut released = prepared.map(Prepared::released).unwrap_or_default();
     let mut of_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
     let mut deployment = Box::pin(plan(invocation, run, stack, &config, &of_stack, &released)).await?;
+    let mut release = None;
     if prepared.is_some() {
         of_stack.enforce(&mut deployment)?;
     } else {
-        (deployment, of_stack) = Box::pin(judge_alone(invocation, &config, deployment)).await?;
+        let plan = RunPlan::of_one(&config, deployment);
+        release = Release::of(&plan)?;
+        (deployment, of_stack) = Box::pin(judge_alone(invocation, plan)).await?;
     }
     let Deployment { stack: unplanned, mut planned } = deployment;
     planned.note_arriving_exports(&released);
@@ -59,14 +63,17 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         planned.plan.replaced.extend(at_risk.map(|step| step.id.clone()));
     }
     // The entry has to be there before the first change, so that a rollback finds a run that was stopped.
-    let entry = Entry::of(&config, &unplanned, &planned.plan)?;
+    let entry = StoredEntry::of(&config, &unplanned, &planned.plan)?;
     let revisions = invocation.state.revisions(unplanned.key());
     let noted = async {
         let Some((key, entry)) = &entry else { return Ok(()) };
         revisions.write_entry(key, entry).await
     };
-    let (resolved, ()) =
-        futures::try_join!(write(invocation, run, &stack, planned.document(&run.execution)), noted)?;
+    let (resolved, (), ()) = futures::try_join!(
+        write(invocation, run, &stack, planned.document(&run.execution)),
+        noted,
+        invocation.state.log_release(release.as_ref())
+    )?;
     // While alarms are watched, the stack stays locked and nothing is deleted.
     let watches = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
     let is_watched = watches && resolved.outcome == Changes::Changes;
@@ -81,7 +88,7 @@ async fn plan(
     prepared: &PreparedStack,
     released: &ReleasedExports,
 ) -> Result<Deployment> {
-    let mut stack = read::stack(invocation, run, stack, config, Lookups::default()).await?;
+    let mut stack = Box::pin(read::stack(invocation, run, stack, config, Lookups::default())).await?;
     stack.recreate.clone_from(&prepared.recreate);
     stack.retire.clone_from(&prepared.retire);
     // The producers in this run have been deployed by now, so no planned values are needed.
@@ -92,19 +99,14 @@ async fn plan(
 }
 
 /// Judges a run that has skipped the step `prepare`, because its only stack waits for no other.
-async fn judge_alone(
-    invocation: &Invocation,
-    config: &RunConfig,
-    deployment: Deployment,
-) -> Result<(Deployment, PreparedStack)> {
-    let stack = id(deployment.stack.key());
-    let plan = RunPlan::of_one(config, deployment);
+async fn judge_alone(invocation: &Invocation, plan: RunPlan<'_>) -> Result<(Deployment, PreparedStack)> {
     let mut verdict =
         survey::verdict(invocation, &View::new(invocation), &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
     let lost = || Error::new(Code::InternalError, "the plan of the run has lost its stack");
     let deployment = plan.into_deployments().next().ok_or_else(lost)?;
-    Ok((deployment, verdict.stacks.remove(&stack).unwrap_or_default()))
+    let prepared = verdict.stacks.remove(&id(deployment.stack.key())).unwrap_or_default();
+    Ok((deployment, prepared))
 }
 
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {

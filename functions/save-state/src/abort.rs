@@ -232,7 +232,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     }
     let revisions = session.invocation.state.revisions(&session.key);
     if down.gone {
-        revisions.delete(&revisions.list_all().await?).await?;
+        revisions.delete_all_but_history().await?;
         return records.delete().await;
     }
     records.save().await?;

@@ -254,7 +254,11 @@ async fn destroyed(
 async fn remove(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
     // The revisions are deleted before the record, because a next run finds them through it.
     let revisions = session.invocation.state.revisions(&session.key);
-    revisions.delete(&revisions.list_all().await?).await?;
+    if session.run.operation == RunOperation::Destroy {
+        revisions.delete(&revisions.list_all().await?).await?;
+    } else {
+        revisions.delete_all_but_history().await?;
+    }
     records.delete().await?;
     Ok(records.index().await)
 }

@@ -27,6 +27,7 @@ mod convert;
 mod expiry;
 mod finish;
 mod line;
+mod log;
 mod moves;
 mod notify;
 mod stabilization;

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::abort::{abort_all, close_unfinished, config};
 use crate::tidy::{delete_secrets_of_ended_runs, tidy};
-use crate::{all_of, each, expiry, ignore_if_changed, line, stabilization};
+use crate::{all_of, each, expiry, ignore_if_changed, line, log, stabilization};
 
 /// How often Step Functions is asked about an execution that has ended according to an event. Its responses may
 /// be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).
@@ -116,6 +116,7 @@ async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
     errors.extend(line::remove_ended(invocation).await.err());
     errors.extend(stabilization::follow(invocation).await.err());
     errors.extend(Box::pin(expiry::sweep(invocation)).await.err());
+    errors.extend(Box::pin(log::trim(invocation)).await.err());
     let held: Vec<(String, Vec<RecordKey>)> = held.into_iter().collect();
     let mut swept = 0;
     for outcome in each(&held, |(execution, keys)| sweep_dead(invocation, execution, keys)).await {

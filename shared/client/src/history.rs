@@ -1,14 +1,18 @@
-//! Reads the histories of stacks from the state bucket.
+//! Reads the log of releases, the histories of stacks and their owners from the state bucket.
 
-use cdkd_core::format;
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::history::{self, Before, EntryKey};
+use cdkd_core::revision::history::{Before, EntryKey};
+use cdkd_core::revision::log::{self, Log, LoggedRun};
 use cdkd_core::run::documents::history::Entry;
+use cdkd_core::run::documents::release::{Release, ReleasedStack};
+use cdkd_core::run::planning::going_back::target::{Deployer, LastDeploy, NamedStacks};
+use cdkd_core::state::Record;
+use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::Client;
-use crate::error::Result;
-use crate::stacks::READS;
+use crate::error::{Error, Result};
+use crate::stacks::{READS, StateStorage};
 
 /// What a run has begun to do to a stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +36,59 @@ pub enum Fate {
 }
 
 impl Client {
+    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks. `stacks` are their names in AWS.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
+    pub async fn before_last_deploy(&self, stacks: NamedStacks) -> Result<String> {
+        let storage = &self.state_storage().await?;
+        let log = self.log(storage).await?;
+        let search = LastDeploy { deployer: Deployer::Anybody, stacks };
+        let read = async |run| Result::Ok((run, self.release(storage, run).await?));
+        let read: Vec<_> =
+            stream::iter(search.candidates(&log)).map(read).buffered(READS).try_collect().await?;
+        let (run, _) = search.choose(&log, &read)?;
+        Ok(run.moment(true).name())
+    }
+
+    /// Returns the stacks that the input of a run has chosen. `release` names the run as `rollbackTo` does.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack` if the log has no such run.
+    pub async fn stacks_of_release(&self, release: &str) -> Result<Vec<RecordKey>> {
+        let storage = &self.state_storage().await?;
+        let log = self.log(storage).await?;
+        let (run, _) = log.find(release)?;
+        Ok(self.release(storage, run).await?.chosen().map(ReleasedStack::key).collect())
+    }
+
+    /// Returns the names of the apps that own these stacks. Those that are not deployed, or belong to no app, are left out.
+    ///
+    /// # Errors
+    /// Fails if the installation or a record cannot be read.
+    pub async fn owners(&self, stacks: &[RecordKey]) -> Result<Vec<String>> {
+        let storage = &self.state_storage().await?;
+        let owner = async |key: &RecordKey| {
+            let body = self.object_of(&storage.s3, &storage.bucket, &key.state(&storage.prefix)).await?;
+            let record = body.map(|body| Record::parse(&body, key)).transpose()?;
+            Result::Ok(record.and_then(|record| record.deploy()?.app).map(|app| app.name))
+        };
+        let owners: Vec<_> = stream::iter(stacks).map(owner).buffered(READS).try_collect().await?;
+        Ok(owners.into_iter().flatten().collect())
+    }
+
+    async fn log(&self, storage: &StateStorage) -> Result<Log> {
+        let listed = self.times(storage, &log::listed_folder(&storage.prefix)).await?;
+        Ok(Log::of_listing(listed.keys().map(String::as_str), &storage.prefix))
+    }
+
+    async fn release(&self, storage: &StateStorage, run: &LoggedRun) -> Result<Release> {
+        let body = self.listed_object(storage, &run.place).await?;
+        let gone =
+            || Error::of(Code::PlanOutdated, format!("the run `{}` has just left the history", run.name));
+        Ok(Release::read(run, &body.ok_or_else(gone)?)?)
+    }
+
     /// Returns the newest entries of the stacks that are `wanted`, the last one first.
     ///
     /// # Errors
@@ -42,8 +99,7 @@ impl Client {
         most: usize,
     ) -> Result<Vec<HistoryItem>> {
         let storage = &self.state_storage().await?;
-        let listed = self.times(storage, &format!("cdkd-templates/{}/", storage.prefix)).await?;
-        let histories = history::of_listing(listed.keys().map(String::as_str), &storage.prefix);
+        let histories = self.log(storage).await?.histories;
         let mut found = Vec::new();
         for (stack, history) in histories.iter().filter(|(stack, _)| wanted(stack)) {
             found.extend(
@@ -64,8 +120,9 @@ impl Client {
                 ),
             };
             // Nobody can tell what a stack had before another tool has changed it.
-            let is_published =
-                after == entry.revision.clone().map(Before::Revision) || after == Some(Before::Other);
+            let is_published = after.clone().filter(|it| *it != Before::New)
+                == entry.revision.clone().map(Before::Revision)
+                || after == Some(Before::Other);
             let fate = if is_published { fate } else { Fate::Unpublished };
             Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate }))
         };

@@ -59,8 +59,8 @@ pub struct Endings {
 
 /// The place of the state records.
 pub(crate) struct StateStorage {
-    s3: aws_sdk_s3::Client,
-    bucket: String,
+    pub s3: aws_sdk_s3::Client,
+    pub bucket: String,
     pub prefix: String,
 }
 

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::history::{self, EntryKey, Histories, History};
+use cdkd_core::revision::history::{self, EntryKey, History};
+use cdkd_core::revision::log::{self, Log, LoggedRun, ReleaseKey};
 use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
-use cdkd_core::run::documents::history::Entry;
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::documents::release::Release;
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_records::StackRecords;
@@ -32,12 +34,31 @@ pub struct Revisions<'a> {
 pub type Fetched = BTreeMap<String, Vec<u8>>;
 
 impl StateBucket {
-    /// Returns the histories of all stacks.
-    pub async fn histories(&self) -> Result<Histories> {
+    /// Returns the log of releases, with the histories of all stacks.
+    pub async fn log(&self) -> Result<Log> {
         let prefix = &self.settings.prefix;
-        let listed =
-            self.aws.store.list(&self.settings.state_bucket, &format!("cdkd-templates/{prefix}/")).await?;
-        Ok(history::of_listing(listed.iter().map(|it| it.key.as_str()), prefix))
+        let listed = self.aws.store.list(&self.settings.state_bucket, &log::listed_folder(prefix)).await?;
+        Ok(Log::of_listing(listed.iter().map(|it| it.key.as_str()), prefix))
+    }
+
+    /// Reads the release of a run that the log has shown.
+    pub async fn release(&self, run: &LoggedRun) -> Result<Release> {
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.place).await? else {
+            let message = format!("the run `{}` has just left the history", run.name);
+            return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
+        };
+        Release::read(run, &object.body)
+    }
+
+    /// Adds the release of a run to the log, unless its plan changes nothing.
+    pub async fn log_release(&self, release: Option<&(ReleaseKey, Release)>) -> Result<()> {
+        let Some((key, release)) = release else { return Ok(()) };
+        let place = key.place(&self.settings.prefix);
+        self.aws
+            .store
+            .put(&self.settings.state_bucket, &place, format::write(release), Condition::Always)
+            .await
+            .map(drop)
     }
 
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
@@ -150,6 +171,24 @@ impl<'a> Revisions<'a> {
         Ok(listed)
     }
 
+    /// Deletes the objects of a stack that a deploy removes. Its history and the revisions in it stay if a rollback could bring it back.
+    pub async fn delete_all_but_history(self) -> Result<()> {
+        let mut listed = self.list_all().await?;
+        let current = listed.iter().filter(|it| it.current).map(|it| it.key.as_str());
+        let history = history::of_listing(current, self.prefix).remove(self.key).unwrap_or_default();
+        if history.has_release() {
+            let mut kept = vec![history::trimmed_marker(self.key, self.prefix)];
+            for entry in &history.entries {
+                kept.extend([
+                    entry.place(self.key, self.prefix),
+                    self.key.revision(self.prefix, &entry.before),
+                ]);
+            }
+            listed.retain(|it| !it.current || !kept.contains(&it.key));
+        }
+        self.delete(&listed).await
+    }
+
     /// Reads a revision that the history names. Returns `None` if it is no longer kept.
     pub async fn read_earlier(self, digest: &Digest) -> Result<Option<Revision>> {
         let place = self.key.revision(self.prefix, digest);
@@ -165,7 +204,7 @@ impl<'a> Revisions<'a> {
             .unwrap_or_default())
     }
 
-    pub async fn write_entry(self, key: &EntryKey, entry: &Entry) -> Result<()> {
+    pub async fn write_entry(self, key: &EntryKey, entry: &StoredEntry) -> Result<()> {
         let place = key.place(self.key, self.prefix);
         self.store.put(self.bucket, &place, format::write(entry), Condition::Always).await.map(drop)
     }
@@ -188,7 +227,7 @@ impl<'a> Revisions<'a> {
     }
 
     /// Reads an entry that a listing has shown.
-    pub async fn read_entry(self, key: &EntryKey) -> Result<Entry> {
+    pub async fn read_entry(self, key: &EntryKey) -> Result<StoredEntry> {
         let place = key.place(self.key, self.prefix);
         let Some(object) = self.store.get(self.bucket, &place).await? else {
             let message = format!("another run has changed the history of {}", self.key);

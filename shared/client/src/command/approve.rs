@@ -43,6 +43,11 @@ impl Approver {
         terminal.can_ask() && !self.is_agreed && self.approval != Some(Approval::Never)
     }
 
+    /// Whether nobody has said which changes are approved. A change of the owner of a stack then needs an approval.
+    const fn is_undecided(self) -> bool {
+        self.approval.is_none() && !self.is_agreed
+    }
+
     /// Returns if the plan may be deployed. Shows it if it needs an approval.
     fn approve(self, planned: &Ended, terminal: &Terminal) -> Result<()> {
         let show = || terminal.announce_plan(&planned.plan_text(terminal));
@@ -62,7 +67,12 @@ impl Approver {
             return Err(saved_plans::refusal(rule, "cdkdctl deploy", planned.plan_id()));
         }
         if rule.is_none() && !self.asks(terminal) {
-            let Some(reason) = approval::reason(planned.shown(), self.demanded()) else { return Ok(()) };
+            let reason = if self.is_undecided() {
+                approval::change_of_owner(planned.shown())
+            } else {
+                approval::reason(planned.shown(), self.demanded())
+            };
+            let Some(reason) = reason else { return Ok(()) };
             show();
             let message = format!("the deploy needs an approval, because {reason}");
             let id = planned.plan_id().unwrap_or("ID");
@@ -102,6 +112,8 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
     }
+    let plans_first =
+        plans_first || approver.is_undecided() && Box::pin(request.upload_and_check_owners(terminal)).await?;
     let mut refusal = None;
     if !plans_first {
         let ended = request.deploy(terminal).await?;

@@ -2,13 +2,17 @@
 
 use std::path::Path;
 
-use cdkd_client::Result;
+use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::run::planning::going_back::PREVIOUS;
+use cdkd_core::run::planning::going_back::target::NamedStacks;
 use clap::Args;
 
 use crate::account::connect;
+use crate::app::{App, AppOptions};
+use crate::app_folder::is_app;
 use crate::approve::{Approver, deploy, level};
 use crate::request::{Request, by_name, moves, of_stack, parameter};
 use crate::settings::Settings;
@@ -23,7 +27,7 @@ pub struct Rollback {
     /// The run whose release comes back, or `RUN~1` for the release before it; by default the last deploy is undone
     #[arg(long, value_name = "RUN")]
     to: Option<String>,
-    /// The app whose last deploy is undone; defaults to `appName` in `cdk.json`, and without one your own last deploy is meant
+    /// The app whose last deploy is undone; defaults to `appName` in `cdk.json`, or else the app in this folder, or else your own last deploy is meant
     #[arg(long, value_name = "NAME")]
     app_name: Option<String>,
     /// Selects only stacks of this region
@@ -97,8 +101,37 @@ impl Rollback {
         Ok(input)
     }
 
+    /// Returns the release that is meant in the folder of an app without a name. Only its stacks tell which releases are its own.
+    async fn release_of_app(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<String> {
+        let app = App::find(&[], &AppOptions::default())?;
+        // The last synthesis is good enough, and the app may be broken now.
+        if app.all_stacks().is_err() {
+            app.list(self.region.as_deref(), output, terminal)?;
+        }
+        let patterns: Vec<String> =
+            app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name).collect();
+        let region = self.region.as_deref().map(str::parse).transpose()?;
+        let is_empty = patterns.is_empty();
+        let stacks = NamedStacks { patterns, region };
+        match &self.to {
+            _ if is_empty => Err(Error::of(Code::StackNotFound, "the app has no stacks")),
+            None => client.before_last_deploy(stacks).await,
+            Some(release) if client.stacks_of_release(release).await?.iter().any(|key| stacks.have(key)) => {
+                Ok(release.clone())
+            }
+            Some(release) => Err(Error::of(
+                Code::CannotRollBack,
+                format!("`{release}` is no release of the app in this folder"),
+            )
+            .hint("run the command in the folder of its own app, or name the stacks")),
+        }
+    }
+
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let mut request = Request::new(connect(output, terminal).await?, self.input()?);
+        if request.input.app_name.is_none() && self.stacks.is_empty() && is_app(Path::new(".")) {
+            request.input.rollback_to = Some(self.release_of_app(&request.client, output, terminal).await?);
+        }
         let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver { approval: self.require_approval.or(Some(default)), is_agreed: self.yes };
         if output.print {

@@ -9,12 +9,18 @@ use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::protocol::call::attributes;
 use crate::run::steps::apply::Work;
 use crate::schema;
-use crate::state::ResourceState;
+use crate::state::{Origin, ResourceState};
 
 impl Engine<'_> {
     /// Puts a resource on record. Nothing is called that could change it. If it `is_alone`, CloudFormation has not deployed it from
     /// the template. Then the next deploy changes what differs in AWS.
-    pub(super) async fn adopt(&self, step: &Step, target: &Target<'_>, is_alone: bool) -> Result<StepEnd> {
+    pub(super) async fn adopt(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        run: &str,
+        is_alone: bool,
+    ) -> Result<StepEnd> {
         // The physical id is that of CloudFormation, also where Cloud Control has another identifier.
         let physical_id = step.identifier.as_deref().unwrap_or_default();
         let mut state = target.after(&ResourceState::new(target.type_name(), physical_id));
@@ -24,6 +30,7 @@ impl Engine<'_> {
         {
             return Ok(StepEnd::Unchanged);
         }
+        state.set_origin(Some(Origin::Import { run: run.to_owned() }));
         if step.provisioner.can_import() {
             let place = self.settings.routing.place();
             let found =

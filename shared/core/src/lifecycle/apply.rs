@@ -14,6 +14,7 @@ use crate::input::options::Wait;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::live::owners::as_planned;
 use crate::plan::ownership::has_generated_id;
+use crate::plan::restoration::Restoration;
 use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Fault, Subject, choose, schema_of};
@@ -42,6 +43,10 @@ pub(super) struct Deploy<'d> {
     pub stabilize_later: BTreeSet<String>,
     /// The adopted resources that do not come from CloudFormation.
     pub existing: &'d IndexMap<String, String>,
+    /// What the stack goes back to, if the run is a rollback.
+    pub restoration: Option<&'d Restoration>,
+    /// The name of the run.
+    pub run: &'d str,
 }
 
 impl Deploy<'_> {
@@ -101,11 +106,14 @@ impl Deploy<'_> {
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
         let engine = self.engine;
         if step.operation == Operation::Adopt {
-            return engine.adopt(step, target, self.existing.contains_key(target.logical_id)).await;
+            return engine.adopt(step, target, self.run, self.existing.contains_key(target.logical_id)).await;
         }
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
         finish!(engine.discard_unfinished(target.logical_id).await?);
         let making = if step.before.is_some() { Work::Replace } else { Work::Create };
+        if let Some(end) = Box::pin(self.restore(step, target)).await? {
+            return Ok(end.did(making));
+        }
         let Some(state) = engine.resource(target.logical_id) else {
             return Ok(self.create(step, target, None).await?.did(making));
         };
@@ -207,9 +215,9 @@ impl Deploy<'_> {
         old: &ResourceState,
     ) -> Result<StepEnd> {
         self.allow_replacement(step).await?;
-        let is_deleted_first = plan::is_deleted_first(target.update_replace_policy, old, target.type_name());
+        let is_deleted_first = plan::is_deleted_first(target.policy_for_old(), old, target.type_name());
         if is_deleted_first {
-            let policy = plan::replacement_policy(target.update_replace_policy, old, target.type_name());
+            let policy = plan::replacement_policy(target.policy_for_old(), old, target.type_name());
             finish!(
                 self.engine.dispose(&RecordedResource::live(target.logical_id, old), policy).await?.end()
             );
@@ -312,6 +320,7 @@ impl Deploy<'_> {
             wait: if self.stabilize_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
             may_be_imported: step.may_be_held() || step.refuses_replacement,
             restores: None,
+            keeps_old: self.restoration.is_some() && step.retains(),
         }))
     }
 

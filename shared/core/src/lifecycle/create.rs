@@ -9,16 +9,17 @@ use crate::error::{Error, Result};
 use crate::json;
 use crate::json::strings;
 use crate::plan::identity::{self, Described, ResourceIdentity};
-use crate::plan::ownership::can_be_marked;
+use crate::plan::ownership::{can_be_marked, has_generated_id};
 use crate::plan::{self, RequiredChange, Step};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::rollback::pending;
 use crate::provider::{ProviderKind, Subject, choose};
+use crate::references::extract::digest;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
 use crate::state::tree::parts;
-use crate::state::{Change, ResourceState};
+use crate::state::{Change, DeletionPolicy, Origin, ResourceState};
 
 /// The name that a resource gets if its template has none.
 pub(super) enum Name {
@@ -31,7 +32,11 @@ pub(super) enum Name {
 /// Returns the change that leaves a replaced resource to the clean-up, which deletes or retains it.
 pub(super) fn superseded(target: &Target<'_>, old: &ResourceState) -> Change {
     let mut state = old.clone();
-    let policy = plan::replacement_policy(target.update_replace_policy, old, target.type_name());
+    let policy = if target.keeps_old {
+        DeletionPolicy::Retain
+    } else {
+        plan::replacement_policy(target.update_replace_policy, old, target.type_name())
+    };
     // From now on, the policy for replacements is the one that counts.
     state.set_deletion_policy(Some(policy));
     Change::Later(pending(target.logical_id, &state))
@@ -47,8 +52,13 @@ impl Deploy<'_> {
     ) -> Result<End> {
         let engine = self.engine;
         let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
-        Box::pin(engine.check_departures(target.logical_id)).await?;
-        let is_outdated = |state: &ResourceState| self.is_outdated(target, state);
+        // The release of a rollback may have had another resource under the id from which one has just moved back.
+        let is_displaced = |state: &ResourceState| {
+            state.destination().is_some()
+                && self.restoration.is_some_and(|it| !it.has(target.logical_id, state))
+        };
+        Box::pin(engine.check_departures(target.logical_id, &is_displaced)).await?;
+        let is_outdated = |state: &ResourceState| self.is_outdated(target, state) || is_displaced(state);
         if let Some(earlier) = engine.revivable(target, &is_outdated).await? {
             let state = target.noted(&earlier.state);
             let revived = vec![put(target.logical_id, state.clone())];
@@ -82,6 +92,9 @@ impl Deploy<'_> {
             .map(|(_, new)| former.map_or(Name::New(new), Name::Former));
         let mut state = target.after(&ResourceState::new(target.type_name(), ""));
         state.set_generation(generation);
+        let mark = || digest(&json!([engine.settings.budget.nonce, stack.key.stack, logical_id, generation]));
+        let mark = (!target.by_type.can_import()).then(mark);
+        state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
         self.note_sources(target, &mut state);
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             state.set_physical_id(&physical_id);
@@ -195,8 +208,11 @@ impl Engine<'_> {
         }
         // AWS may make the identifier of a parent's name, as for the alias of a function.
         if request.unused_name.is_none() {
-            request.unused_name =
-                new_ids.iter().find(|id| strings(&request.body).any(|text| text == *id)).cloned();
+            request.unused_name = new_ids
+                .iter()
+                .chain(&self.unreleased_ids(state))
+                .find(|id| strings(&request.body).any(|text| text == *id))
+                .cloned();
         }
         if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
@@ -204,6 +220,19 @@ impl Engine<'_> {
         }
         let is_whole = request.part.is_empty();
         self.call(request, is_whole.then_some(state)).await
+    }
+
+    /// Returns the generated ids of those dependencies of a resource that an earlier run has created, if the stack has never
+    /// been deployed. Nobody else knows them.
+    fn unreleased_ids(&self, state: &ResourceState) -> Vec<String> {
+        let record = self.record();
+        let is_unreleased = |parent: &&ResourceState| {
+            matches!(parent.origin(), Some(Origin::Create { .. }))
+                && parent.former_stack().is_none()
+                && has_generated_id(parent)
+        };
+        let parents = state.dependency_ids().filter_map(|id| record.view(id)).filter(|_| record.is_new());
+        parents.filter(is_unreleased).map(|parent| parent.physical_id().to_owned()).collect()
     }
 
     /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or

@@ -40,9 +40,13 @@ impl Engine<'_> {
     }
 
     /// Refuses to create a resource again that has left for another stack. Its data is there.
-    pub(super) async fn check_departures(&self, logical_id: &str) -> Result<()> {
+    pub(super) async fn check_departures(
+        &self,
+        logical_id: &str,
+        is_exempt: &dyn Fn(&ResourceState) -> bool,
+    ) -> Result<()> {
         for RecordedResource { state, .. } in self.resources_of(logical_id) {
-            let Some(to) = state.destination() else { continue };
+            let Some(to) = state.destination().filter(|_| !is_exempt(&state)) else { continue };
             if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&state)) {
                 let from =
                     ResourceLocation { stack: self.key().stack.clone(), logical_id: logical_id.to_owned() };

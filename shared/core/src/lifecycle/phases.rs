@@ -8,6 +8,7 @@ use super::apply::Deploy;
 use super::engine::Engine;
 use crate::error::{Error, Result};
 use crate::input::options::Wait;
+use crate::plan::restoration::Restoration;
 use crate::plan::{self, Plan, Step};
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, UndoneRun};
@@ -48,6 +49,8 @@ pub struct DeployOptions<'a> {
     pub reads_from_run: bool,
     /// The adopted resources that do not come from CloudFormation.
     pub existing: &'a IndexMap<String, String>,
+    /// What the stack goes back to, if the run is a rollback.
+    pub restoration: Option<&'a Restoration>,
     /// See [`crate::protocol::journal::Journal::undo`].
     pub undo: Option<&'a UndoneRun>,
 }
@@ -131,6 +134,8 @@ impl Engine<'_> {
             stabilize_later,
             needs,
             existing: options.existing,
+            restoration: options.restoration,
+            run: options.execution.rsplit(':').next().unwrap_or_default(),
         };
         deploy.complete_snapshots().await?;
         let steps =

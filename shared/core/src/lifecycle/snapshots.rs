@@ -106,6 +106,9 @@ impl Engine<'_> {
         let deletes = || {
             let mut deletes = plan::deletes_in(tree, &self.record())?;
             retirement::keep_as_planned(&mut deletes, plan);
+            if let Some(restoration) = options.restoration {
+                restoration.spare(&mut deletes, &self.record());
+            }
             Ok::<_, crate::Error>(deletes)
         };
         // An earlier invocation may have made the deployment, and not yet given it to the stage.

@@ -15,6 +15,7 @@ use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
 
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(super) struct Target<'a> {
     /// For a resource of a nested stack, this begins with the path of that stack.
     pub logical_id: &'a str,
@@ -42,6 +43,8 @@ pub(super) struct Target<'a> {
     pub may_be_imported: bool,
     /// The resource state to which a rollback returns.
     pub restores: Option<&'a ResourceState>,
+    /// Whether a replaced resource stays in AWS, whatever the template says.
+    pub keeps_old: bool,
 }
 
 /// Returns a value with placeholders for its secrets.
@@ -79,11 +82,17 @@ impl<'a> Target<'a> {
             wait: Wait::Settled,
             may_be_imported: true,
             restores: Some(state),
+            keeps_old: false,
         })
     }
 
     pub fn type_name(&self) -> &str {
         &self.schema.type_name
+    }
+
+    /// Returns the policy that is given for the old resource of a replacement.
+    pub const fn policy_for_old(&self) -> Option<DeletionPolicy> {
+        if self.keeps_old { Some(DeletionPolicy::Retain) } else { self.update_replace_policy }
     }
 
     pub fn node(&self) -> Node {

@@ -177,6 +177,9 @@ impl Engine<'_> {
         if let Some(earlier) = earlier_delete(plan, id, state) {
             return self.undo_revival(id, earlier, own.leaves()).await;
         }
+        if has_returned(plan, id, state) {
+            return Ok(self.change(own.leaves()).await?.did(Work::Retain));
+        }
         if self.is_filled(id) {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
@@ -239,9 +242,10 @@ impl Engine<'_> {
         let policies = [replace_policy, replacement.deletion_policy()];
         let did = if let Some(earlier) = earlier_delete(plan, id, replacement) {
             self.undo_revival(id, earlier, changes).await?
-        } else if policies.contains(&Some(DeletionPolicy::Retain))
-            && !self.is_shared(&new)
-            && Safeguard::RetainOnRollback.is_on()
+        } else if has_returned(plan, id, replacement)
+            || policies.contains(&Some(DeletionPolicy::Retain))
+                && !self.is_shared(&new)
+                && Safeguard::RetainOnRollback.is_on()
         {
             // The next deploy takes it into use, or names it and forgets it.
             let mut state = orphaned(replacement);
@@ -321,6 +325,7 @@ impl Engine<'_> {
             let target = Target::of_state(id, before)?;
             let mut state = target.after(&ResourceState::new(before.resource_type(), ""));
             state.set_generation(before.generation());
+            state.set_origin(before.origin().cloned());
             let warning = format!(
                 "`{id}` was deleted to make room for its replacement; only its properties can be restored"
             );
@@ -370,8 +375,14 @@ impl Engine<'_> {
 
 /// Returns the resource state with which a resource waited for its delete before the run.
 fn earlier_delete<'p>(plan: &'p Plan, id: &str, state: &ResourceState) -> Option<&'p ResourceState> {
-    let steps = plan.deletes.iter().filter(|step| step.logical_id == id);
+    // A rollback may take a resource that has waited under another id.
+    let steps = plan.deletes.iter().filter(|step| step.logical_id == id || has_returned(plan, id, state));
     steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
+}
+
+/// Whether the run has taken a resource of an earlier release into use again, and so has not created it.
+fn has_returned(plan: &Plan, id: &str, state: &ResourceState) -> bool {
+    plan.step(id).is_ok_and(|step| step.restores.as_deref() == Some(state.physical_id()))
 }
 
 /// Returns the state of a resource that a rollback retains. AWS may delete it together with what it is built on.

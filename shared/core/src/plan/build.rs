@@ -12,6 +12,7 @@ use super::deletes::{deletes_in, deletion_policy};
 use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
+use super::restoration::{Earlier, ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
 use super::snapshots::{Capture, Freshness};
 use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
 use super::{
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::error::{Error, Result};
 use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
-use crate::resource_types::facts;
+use crate::resource_types::{facts, holds_data};
 use crate::schedule::reachable;
 use crate::schema::{self, TypeSchema};
 use crate::services;
@@ -41,6 +42,20 @@ pub fn build(
     imports: &dyn Imports,
     recreate: &[String],
 ) -> Result<Plan> {
+    build_restoring(tree, record, imports, recreate, None)
+}
+
+/// Like [`build`]. In a rollback, it takes the resources of the release into use again.
+///
+/// # Errors
+/// Returns those of [`build`], and `CannotRollBack` for a resource with data that exists and cannot return.
+pub fn build_restoring(
+    tree: &StackTree<'_>,
+    record: &Record,
+    imports: &dyn Imports,
+    recreate: &[String],
+    restoration: Option<&Restoration>,
+) -> Result<Plan> {
     let own = tree.dependencies()?;
     let needs = nested::graph(tree, &own);
     let order = dependencies_first(&needs)?;
@@ -55,6 +70,7 @@ pub fn build(
         planned_values: &planned_values,
         imports,
         recreate,
+        restoration,
         pins: Pins { tree, needs: &own, record },
         pin_warnings: RefCell::default(),
         schemas: RefCell::default(),
@@ -104,7 +120,13 @@ pub fn build(
             step.needs.retain(|need| ids.contains(need));
         }
     }
-    let deletes = deletes_in(tree, record)?;
+    let mut deletes = deletes_in(tree, record)?;
+    if let Some(restoration) = restoration {
+        cancel_deletes(&applies, &mut deletes);
+        warnings.extend(restoration.spare(&mut applies, record));
+        warnings.extend(restoration.spare(&mut deletes, record));
+        warnings.extend(restoration.warnings_of_successors(&applies, record));
+    }
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
     warnings.extend(super::parts::warnings(applies.iter().chain(&deletes)));
     let mut plan = Plan {
@@ -130,6 +152,7 @@ pub(super) struct Planner<'p> {
     pub planned_values: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
     recreate: &'p [String],
+    restoration: Option<&'p Restoration>,
     pins: Pins<'p>,
     /// The warnings about pinned snapshots that stay although their sources have changed.
     pin_warnings: RefCell<Vec<String>>,
@@ -172,7 +195,7 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     let state = left.before.as_ref().filter(|it| left.id != left.logical_id && Remnant::of(it).is_none())?;
     let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
-    (is_new && step.provisioner.can_import()).then(|| {
+    (is_new && step.restores.is_none() && step.provisioner.can_import()).then(|| {
         format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.physical_id())
     })
 }
@@ -224,6 +247,7 @@ impl Planner<'_> {
         let tags = self.tree.tags(parts(id).0, self.known())?;
         let state = self.record.view(id);
         let unread = self.unread(&desired);
+        let is_certain = desired.unknown().is_none();
         let before = state.map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
         let mut desired = with_stack_tags(schema, desired.into_preview(), &tags);
         schema::coerce(schema, &mut desired);
@@ -234,6 +258,9 @@ impl Planner<'_> {
         }
 
         let change = PropertyChange { provider, schema, before: &before, desired: &desired };
+        if let Some(earlier) = self.returning(id, change, is_certain)? {
+            return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
+        }
         let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
                 PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
@@ -277,6 +304,53 @@ impl Planner<'_> {
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
+    }
+
+    /// Returns the resource that a rollback gives a logical id back. `is_certain` says that all desired values are known.
+    fn returning(
+        &self,
+        id: &str,
+        change: PropertyChange<'_>,
+        is_certain: bool,
+    ) -> Result<Option<&ResourceState>> {
+        let Some(restoration) = self.restoration else { return Ok(None) };
+        let misfit = |state: &ResourceState| match (PropertyChange { before: state.properties(), ..change })
+            .required()
+        {
+            RequiredChange::Replace { because } if is_certain => Some(no_longer_fits(state, &because)),
+            _ => None,
+        };
+        let current = self.record.view(id).filter(|state| restoration.has(id, state));
+        let (returning, obstacle) = match restoration.earlier(id, self.record) {
+            None => (None, current.and_then(misfit)),
+            Some(earlier) if earlier.state().resource_type() != change.schema.type_name => (None, None),
+            Some(earlier) if !earlier.can_return() => (None, Some(cannot_return(earlier.state()))),
+            Some(Earlier::Pending(_, state)) => (Some(state), misfit(state)),
+            Some(Earlier::Retained(state)) => (Some(state), None),
+        };
+        match obstacle {
+            Some(error) if holds_data(&change.schema.type_name) => Err(error),
+            Some(_) => Ok(None),
+            None => Ok(returning),
+        }
+    }
+
+    /// Plans the step in which an earlier resource takes the place of the one that a logical id has now, if it has any.
+    fn restoring_step(
+        &self,
+        id: &str,
+        resource: &Resource,
+        provider: ProviderKind,
+        desired: Value,
+        earlier: &ResourceState,
+    ) -> Result<Step> {
+        let current = self.record.resource(id);
+        let action = match current {
+            Some(_) => Action { provider, operation: Operation::Replace, why: vec![ROLLBACK.to_owned()] },
+            None => Action { provider, operation: Operation::Create, why: Vec::new() },
+        };
+        let step = self.step_of(id, resource, action, desired, current)?;
+        Ok(Step { restores: Some(earlier.physical_id().to_owned()), ..step })
     }
 
     /// Says whether a snapshot has to be made anew for its sources. Returns `None` for other resources, and for a pinned snapshot.
@@ -368,6 +442,7 @@ impl Planner<'_> {
             repoints: false,
             may_replace: false,
             refuses_replacement: false,
+            restores: None,
             provider: None,
             exports: Vec::new(),
             is_exposed: false,

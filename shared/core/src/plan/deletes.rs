@@ -112,6 +112,7 @@ pub(super) fn deletes_but(
             repoints: false,
             may_replace: false,
             refuses_replacement: false,
+            restores: None,
             provider: None,
             exports: Vec::new(),
             is_exposed: false,

@@ -27,6 +27,7 @@ mod releasable;
 mod release;
 mod removed;
 mod replacement;
+pub mod restoration;
 pub(crate) mod rights;
 pub mod show;
 pub mod snapshots;
@@ -38,7 +39,7 @@ mod validation;
 use std::collections::BTreeMap;
 
 pub use adopt::{adopt, adopt_existing, check_adoption};
-pub use build::{build, differs_on_record, is_wanted, is_wanted_in};
+pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
 pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{
     changes_shared_list, comparable, complete_patch, keep_items_of_others, kept_by_aws, patch, shared_lists,
@@ -157,6 +158,9 @@ pub struct Step {
     /// Whether the update is tried although AWS may want a replacement. If it does, the deploy fails and keeps the resource.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refuses_replacement: bool,
+    /// In a rollback, the physical id of the resource that [returns](restoration) instead of a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restores: Option<String>,
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (rule E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<String>,

@@ -590,6 +590,7 @@ mod tests {
             repoints: false,
             may_replace: false,
             refuses_replacement: false,
+            restores: None,
             provider: None,
             exports: Vec::new(),
             is_exposed: false,

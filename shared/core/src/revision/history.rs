@@ -36,6 +36,13 @@ pub enum Occasion {
     Rollback,
 }
 
+impl Occasion {
+    /// Whether the run has brought a new release, as opposed to repeating one or going back to one.
+    pub const fn is_deploy(self) -> bool {
+        matches!(self, Self::Deploy | Self::Adopt)
+    }
+}
+
 /// What a stack was before a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Before {
@@ -133,6 +140,11 @@ pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -
 }
 
 impl History {
+    /// Whether the stack has had a revision to which a rollback could return.
+    pub fn has_release(&self) -> bool {
+        self.entries.iter().any(|entry| matches!(entry.before, Before::Revision(_)))
+    }
+
     /// Divides the entries into those to delete and those to keep, for a stack that has the revision `current` and keeps so many.
     pub fn divide(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
         let (mut later, mut count) = (&Before::Revision(current.clone()), 1);

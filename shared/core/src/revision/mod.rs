@@ -4,6 +4,7 @@
 //! back or stopped before that write leaves the old revision in force. [`RevisionSource`] reads the revision of a record.
 
 pub mod history;
+pub mod log;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -74,6 +75,13 @@ impl Revision {
         self.parameters.sort_keys();
         self.templates.values_mut().for_each(remove_file_names);
         format::write(&self).into()
+    }
+
+    pub fn has_resources(&self) -> bool {
+        self.templates
+            .get("")
+            .and_then(|template| template["Resources"].as_object())
+            .is_some_and(|all| !all.is_empty())
     }
 
     /// Whether a template of an assembly is the one that the revision has at a path.

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::ReadValues;
 use super::field::{Field, List, Object, Verbatim, present};
 use super::moves::{Arrival, Departure};
+use super::{Origin, ReadValues};
 use crate::name::StackName;
 
 /// The field `metadata` of a resource state, which other tools use too.
@@ -29,6 +29,8 @@ pub(crate) struct OwnMetadata {
     pub generation: Field<u64>,
     /// The mark of the create, which is the tag `cdkd:token` of the resource.
     pub token: Field<String>,
+    /// How the resource has come into cdkd's hands: `by` is `create` or `import`, and `run` is the name of that run.
+    pub origin: Field<Verbatim<Origin>>,
     /// The name of the single-resource stack.
     pub stack: Field<String>,
     /// The logical id that a moved resource has in its single-resource stack.

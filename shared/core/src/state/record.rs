@@ -143,6 +143,8 @@ pub struct Deploy {
     /// The role of the stack, if it is not that of cdkd (rule U9).
     pub role: Option<RoleArn>,
     pub attempt: Option<Attempt>,
+    /// By id, a digest of the physical resource that it had when the revision was published. A rollback returns to these.
+    pub resources: Map<String, Value>,
     /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
     /// stands for the pending deletes of `Id`.
     pub left_over: Vec<String>,

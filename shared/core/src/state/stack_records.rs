@@ -78,6 +78,7 @@ impl StackRecords {
                 record.set_deploy(&Deploy {
                     revision: None,
                     left_over: Vec::new(),
+                    resources: serde_json::Map::new(),
                     is_taken_over: false,
                     ..deploy
                 });

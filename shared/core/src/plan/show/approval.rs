@@ -14,9 +14,16 @@ pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
         Approval::AnyChange => about("it changes", stacks(plans, |plan| plan.changes)),
         Approval::Broadening => {
             about("it widens permissions in", stacks(plans, |plan| !plan.rights.is_empty()))
+                .or_else(|| change_of_owner(plans))
         }
-        Approval::Destructive => about("it may remove or replace", resources(plans, ResourceView::removes)),
+        Approval::Destructive => about("it may remove or replace", resources(plans, ResourceView::removes))
+            .or_else(|| change_of_owner(plans)),
     }
+}
+
+/// Returns the reason if stacks leave the app that they have belonged to. Every level but `never` asks for that.
+pub fn change_of_owner(plans: &[StackView]) -> Option<String> {
+    about("it changes the owner of", stacks(plans, |plan| plan.change_of_owner().is_some()))
 }
 
 /// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says.
@@ -32,12 +39,14 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         reason(plans, approval.unwrap_or(Approval::Broadening)),
         about("it may delete the data in", resources(plans, |resource| resource.loses_data)),
         about("it may remove what these stacks read:", losers.iter().map(String::as_str).collect()),
+        change_of_owner(plans),
         about("it ends the termination protection of", stacks(plans, StackView::ends_protection)),
         about("it destroys", stacks(plans, StackView::is_pruned)),
         about("it changes stages that you did not name:", stages.collect()),
         about("it deploys consumers again:", stacks(plans, |plan| plan.follows)),
     ];
-    concerns.into_iter().flatten().collect()
+    let concerns: IndexSet<String> = concerns.into_iter().flatten().collect();
+    Vec::from_iter(concerns)
 }
 
 fn stacks(plans: &[StackView], counts: fn(&StackView) -> bool) -> IndexSet<&str> {

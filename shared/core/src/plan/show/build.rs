@@ -13,6 +13,7 @@ use super::stack_view::{
 };
 use crate::plan::losses::loses_data;
 use crate::plan::{Operation, Phase, Plan, Step, rights};
+use crate::resource_types::holds_data;
 use crate::state::ResourceState;
 use crate::state::field::Field;
 use crate::state::tree::parts;
@@ -77,6 +78,8 @@ pub struct Around {
     pub dependents: Vec<String>,
     /// Whether the installation changes this stack only by a saved plan.
     pub needs_saved_plan: bool,
+    /// Whether the run is a rollback.
+    pub goes_back: bool,
 }
 
 impl Published {
@@ -102,6 +105,11 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         step.lets_go() || step.operation == Operation::Note && plan.moved.contains(&step.id) && keeps_policies
     };
     let steps = plan.steps().filter(|step| around.moves.is_empty() || !is_implied(step));
+    // So does the cancelled delete of a resource that returns.
+    let returns = |left: &Step| {
+        plan.applies.iter().any(|step| step.restores.is_some() && step.restores == left.identifier)
+    };
+    let steps = steps.filter(|step| step.operation != Operation::Note || !returns(step));
     let outputs: Vec<OutputView> =
         around.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
     let exports = around.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
@@ -185,6 +193,11 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         refuses_replacement: step.refuses_replacement,
         policy,
         loses_data: loses_data(step),
+        returns: step.restores.clone(),
+        is_created_empty: around.goes_back
+            && matches!(step.operation, Operation::Create | Operation::Replace)
+            && step.restores.is_none()
+            && holds_data(&step.type_name),
         repoints: step.repoints,
         statements,
         properties,

@@ -11,8 +11,8 @@ use super::summary::{summary, totals};
 use super::text::{Remarks, headline, warnings};
 use super::values::{shortened, written};
 use super::words::{
-    automatic_export_in_words, automatic_output_in_words, moves_in_words, other_properties, repeats_export,
-    risk, title,
+    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, other_properties,
+    repeats_export, risk, title,
 };
 use crate::html::{escaped, fill};
 use crate::plan::Operation;
@@ -98,7 +98,10 @@ fn stack(plan: &StackView, all: &[StackView]) -> String {
             .map(|risk| ["<strong class=\"bad\">", risk, "</strong>"].concat())
             .unwrap_or_default();
         let because = resource.because.as_deref().unwrap_or_default();
-        if !because.is_empty() {
+        if let Some(comeback) = comeback(resource) {
+            let _ = write!(details, "<div>{}</div>", escaped(&comeback));
+        }
+        if !because.is_empty() && resource.returns.is_none() {
             let _ = write!(details, "<div>new, because of {}</div>", escaped(&because.join(", ")));
         }
         for statement in &resource.statements {

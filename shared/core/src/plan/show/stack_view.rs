@@ -95,6 +95,12 @@ pub struct ResourceView {
     pub policy: Option<DeletionPolicy>,
     #[serde(skip_serializing_if = "Not::not")]
     pub loses_data: bool,
+    /// In a rollback, the physical id of the earlier resource that returns instead of a new one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub returns: Option<String>,
+    /// Whether a rollback creates a resource that holds data anew, because the one of the release is gone.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub is_created_empty: bool,
     /// Whether the resource changes only because its assets moved to another storage.
     #[serde(skip_serializing_if = "Not::not")]
     pub repoints: bool,
@@ -215,6 +221,17 @@ impl StackView {
     /// Whether the plan ends the termination protection of the stack.
     pub fn ends_protection(&self) -> bool {
         self.setting("TerminationProtection").is_some_and(|setting| setting.after == Some(Value::Bool(false)))
+    }
+
+    /// Returns the app that loses the stack, and the one that gets it, if any does.
+    pub fn change_of_owner(&self) -> Option<(&str, Option<&str>)> {
+        let setting = self.setting("App")?;
+        Some((setting.before.as_ref()?.as_str()?, setting.after.as_ref().and_then(Value::as_str)))
+    }
+
+    /// Whether the plan ends the expiry of the stack.
+    pub fn ends_expiry(&self) -> bool {
+        self.setting("Expires").is_some_and(|setting| setting.after.is_none())
     }
 
     /// Whether a prune or a rollback destroys the stack.

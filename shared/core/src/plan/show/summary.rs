@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::outsiders::{dependents_in_words, readers_in_words};
 use super::right;
 use super::stack_view::{ResourceView, StackView};
-use super::words::{risk, text_of};
+use super::words::{comeback, risk, text_of};
 use crate::plan::Operation;
 use crate::plan::rights::Right;
 
@@ -53,6 +53,13 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         ("stacks", false, joined(stacks)),
         ("may change", false, joined(checked.map(|plan| plan.stack.as_str()).collect())),
         ("data loss", true, plans.iter().flat_map(losses).collect()),
+        ("empty", true, plans.iter().flat_map(|plan| comebacks(plan, |it| it.is_created_empty)).collect()),
+        (
+            "returns",
+            false,
+            plans.iter().flat_map(|plan| comebacks(plan, |it| it.returns.is_some())).collect(),
+        ),
+        ("owner", true, plans.iter().filter_map(change_of_owner).collect()),
         ("readers", true, plans.iter().flat_map(readers_in_words).collect()),
         ("dependents", true, plans.iter().flat_map(dependents_in_words).collect()),
         ("protection", true, plans.iter().flat_map(lost_protections).collect()),
@@ -101,6 +108,21 @@ fn losses(plan: &StackView) -> impl Iterator<Item = String> {
             risk(resource).unwrap_or_default()
         )
     })
+}
+
+/// Says of some resources of a rollback whether they are the earlier ones.
+fn comebacks(plan: &StackView, counts: fn(&ResourceView) -> bool) -> Vec<String> {
+    let line = |resource: &ResourceView| {
+        Some(format!("{} ({}): {}", full_name(plan, resource), resource.type_name, comeback(resource)?))
+    };
+    plan.resources.iter().filter(|resource| counts(resource)).filter_map(line).collect()
+}
+
+fn change_of_owner(plan: &StackView) -> Option<String> {
+    let (old, new) = plan.change_of_owner()?;
+    let new = new.map_or_else(|| "an app without a name".to_owned(), |name| format!("the app `{name}`"));
+    let expiry = if plan.ends_expiry() { ", and no longer expires" } else { "" };
+    Some(format!("{} goes from the app `{old}` to {new}{expiry}", plan.stack))
 }
 
 /// Returns the construct path of a resource, or else its stack and its logical id.

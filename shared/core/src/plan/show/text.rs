@@ -10,7 +10,7 @@ use super::stack_view::{ExportChange, ExportView, OutputView, ResourceView, Stac
 use super::summary::{PERMISSIONS, summary, totals};
 use super::values::{shortened, written};
 use super::words::{
-    automatic_export_in_words, automatic_output_in_words, listed, moves_in_words, other_properties,
+    automatic_export_in_words, automatic_output_in_words, comeback, listed, moves_in_words, other_properties,
     repeats_export, risk, title,
 };
 use crate::plan::Operation;
@@ -254,12 +254,14 @@ fn one(out: &mut String, resource: &ResourceView, indent: usize, verbose: bool) 
     head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
     let because = resource.because.as_deref().unwrap_or_default();
     match operation {
+        Some(Operation::Replace) if resource.returns.is_some() => {}
         Some(Operation::Replace) => head.push(format!("new, because of {}", listed(because))),
         Some(Operation::Retain) => head.push("removed from the state, kept in AWS".to_owned()),
         Some(Operation::Note) => head.push("only the record changes".to_owned()),
         Some(Operation::Check) => head.push("may change if its dependencies do".to_owned()),
         _ => {}
     }
+    head.extend(comeback(resource));
     head.extend(resource.repoints.then(|| "only its assets moved".to_owned()));
     wrapped(out, indent, &head.join("  "));
     let indent = indent + 4;

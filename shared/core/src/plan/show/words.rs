@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::differences::Difference;
 use super::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
+use crate::resource_types::holds_data;
 use crate::schema::is_custom;
 use crate::template::DeletionPolicy;
 use crate::template::account_readers::READ_BY_OTHERS;
@@ -29,6 +30,15 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
         (false, _) if is_custom(&resource.type_name) => "it deletes the data of another resource",
         (false, _) => "its data is lost",
     })
+}
+
+/// Says whether a resource of a rollback is the earlier one.
+pub(super) fn comeback(resource: &ResourceView) -> Option<String> {
+    match &resource.returns {
+        Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
+        Some(id) => Some(format!("`{id}` returns")),
+        None => resource.is_created_empty.then(|| "is created empty".to_owned()),
+    }
 }
 
 /// Returns the properties of a resource, without those that its statements show better.

@@ -1,5 +1,7 @@
 //! An entry in the [history](crate::revision::history) of a stack. It is in the state bucket, and outlives the run.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::config::{RunConfig, StackOfLevel};
@@ -9,12 +11,13 @@ use crate::error::Result;
 use crate::format::Format;
 use crate::input::options::is_default;
 use crate::name::RecordKey;
+use crate::plan::restoration::{ReleasedResources, identity_of, release_of};
 use crate::plan::{Operation, Plan, Step, deleted_with_parent};
 use crate::revision::history::{Before, EntryKey, Occasion};
 use crate::run::plan::StackReason;
 use crate::run::queue::roster::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
-use crate::state::ResourceLocation;
+use crate::state::{ResourceLocation, ResourceState};
 
 /// What a run was about to do to a stack. It has no values of properties.
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
@@ -23,7 +26,7 @@ use crate::state::ResourceLocation;
 pub struct Entry {
     pub execution: String,
     pub claims: Claims,
-    /// The revision that the run was to publish.
+    /// The revision that the run was to publish. A stack that leaves gets none.
     pub revision: Option<Digest>,
     pub app: Option<String>,
     pub stage: String,
@@ -58,35 +61,84 @@ pub struct Moved {
     pub to: ResourceLocation,
 }
 
+/// An entry as it is stored. It also says which resources the stack had, and which of them the run gives up.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StoredEntry {
+    #[serde(flatten)]
+    pub entry: Entry,
+    /// The resources of the release that the run has found, unless the record did not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<ReleasedResources>,
+    /// What is to become of the resources that leave the stack, by their identities.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed: BTreeMap<String, Removal>,
+}
+
+impl Format for StoredEntry {
+    const VERSION: u64 = Entry::VERSION;
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Removal {
+    Deleted,
+    /// It stays in AWS. The resource state has no values.
+    Retained(Box<ResourceState>),
+    Moved(ResourceLocation),
+}
+
 impl Entry {
-    /// Returns the entry for the plan of a stack, unless the stack keeps its revision and its resources.
+    /// Returns the stacks of the run, as far as the entry has them.
+    pub fn keys(&self) -> impl Iterator<Item = RecordKey> {
+        self.stacks.iter().map(StackOfLevel::key)
+    }
+}
+
+impl StoredEntry {
+    /// Whether a plan gives a stack another revision, or changes its resources.
+    ///
+    /// # Errors
+    /// Returns the errors of [`BoundStack::revision`](crate::run::planning::stack::BoundStack::revision).
+    pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
+        Ok(changing_steps(plan).next().is_some()
+            || stack.record.has_unfinished_moves()
+            || stack.reason().leaves()
+            || before(stack) != Before::Revision(revision(stack, plan)?))
+    }
+
+    /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed).
+    ///
+    /// # Errors
+    /// Returns the errors of that function.
     pub fn of(config: &RunConfig, stack: &UnplannedStack, plan: &Plan) -> Result<Option<(EntryKey, Self)>> {
-        let (task, own, record) = (config.deploy()?, &stack.stack.inputs.config, &stack.record);
-        let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
-        let revision = stack.stack.revision(proxy)?.encode().digest;
-        let before = match record.deploy().and_then(|deploy| deploy.revision) {
-            Some(digest) if stack.deployed.is_stored => Before::Revision(digest),
-            None if record.is_new() && own.adopted.is_none() => Before::New,
-            _ => Before::Other,
-        };
-        let steps = plan.steps().filter(|step| !matches!(step.operation, Operation::Check | Operation::Note));
-        let lost = deleted_with_parent(plan.steps());
-        let stays =
-            |step: &Step| step.operation == Operation::Retain && lost.iter().all(|(it, _)| it.id != step.id);
-        let changes: Vec<Change> = steps
-            .map(|step| Change {
-                operation: step.operation,
-                logical_id: step.logical_id.clone(),
-                type_name: step.type_name.clone(),
-                retained: step.identifier.clone().filter(|_| stays(step)),
-            })
-            .collect();
-        if changes.is_empty()
-            && before == Before::Revision(revision.clone())
-            && !record.has_unfinished_moves()
-        {
+        if !Self::is_needed(stack, plan)? {
             return Ok(None);
         }
+        let task = config.deploy()?;
+        let own = &stack.stack.inputs.config;
+        let record = &stack.record;
+        let lost = deleted_with_parent(plan.steps());
+        let is_lost = |step: &Step| lost.iter().any(|(other, _)| other.id == step.id);
+        let change = |step: &Step| Change {
+            operation: step.operation,
+            logical_id: step.logical_id.clone(),
+            type_name: step.type_name.clone(),
+            retained: if step.operation == Operation::Retain && !is_lost(step) {
+                step.identifier.clone()
+            } else {
+                None
+            },
+        };
+        let removal = |step: &Step| {
+            let state = step.before.as_ref().filter(|_| step.removes() || step.lets_go())?;
+            let stays = (step.operation == Operation::Retain || step.retains()) && !is_lost(step);
+            let removal = match state.destination() {
+                Some(to) => Removal::Moved(to),
+                None if stays => Removal::Retained(Box::new(state.without_values())),
+                None => Removal::Deleted,
+            };
+            Some((identity_of(state), removal))
+        };
         let moved = |id: &str| {
             let to = ResourceLocation { stack: own.stack.clone(), logical_id: id.to_owned() };
             Some(Moved { from: record.view(id)?.arrival()?.from, to })
@@ -94,23 +146,40 @@ impl Entry {
         let is_own =
             |it: &&StackOfLevel| task.stack(&it.key()).is_ok_and(|it| it.reason != StackReason::Follower);
         let is_small = task.stacks.len() <= STACKS_PER_WAVE;
-        let entry = Self {
+        let entry = Entry {
             execution: config.run.execution.clone(),
             claims: task.claims.clone(),
-            revision: Some(revision),
+            revision: if own.reason.leaves() { None } else { Some(revision(stack, plan)?) },
             app: own.app.as_ref().map(|app| app.name.clone()),
             stage: own.stage.clone(),
             stacks: config.levels.iter().flatten().filter(|it| is_small && is_own(it)).cloned().collect(),
-            changes,
+            changes: changing_steps(plan).map(change).collect(),
             moves: record.arrivals().filter_map(moved).collect(),
             imported: own.existing.keys().filter(|id| record.view(id).is_none()).cloned().collect(),
         };
+        let stored =
+            Self { entry, found: release_of(record), removed: plan.steps().filter_map(removal).collect() };
         let occasion = if own.reason == StackReason::Follower { Occasion::Follow } else { task.occasion };
-        Ok(Some((EntryKey { at: stack.begun_at, occasion, before, run: config.run.name.clone() }, entry)))
+        Ok(Some((
+            EntryKey { at: stack.begun_at, occasion, before: before(stack), run: config.run.name.clone() },
+            stored,
+        )))
     }
+}
 
-    /// Returns the stacks of the run, as far as the entry has them.
-    pub fn keys(&self) -> impl Iterator<Item = RecordKey> {
-        self.stacks.iter().map(StackOfLevel::key)
+fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
+    plan.steps().filter(|step| !matches!(step.operation, Operation::Check | Operation::Note))
+}
+
+fn revision(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
+    let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
+    Ok(stack.stack.revision(proxy)?.encode().digest)
+}
+
+fn before(stack: &UnplannedStack) -> Before {
+    match stack.record.deploy().and_then(|deploy| deploy.revision) {
+        Some(digest) if stack.deployed.is_stored => Before::Revision(digest),
+        None if stack.record.is_new() && stack.stack.inputs.config.adopted.is_none() => Before::New,
+        _ => Before::Other,
     }
 }

@@ -4,4 +4,5 @@ pub mod assembly;
 pub mod assets;
 pub mod config;
 pub mod history;
+pub mod release;
 pub mod saved_plan;

@@ -77,7 +77,7 @@ impl Verdict {
     }
 }
 
-/// Returns all refusals of a plan: those of consumers and export names, of protection, of moves, of data, of the approval, of the rules
+/// Returns all refusals of a plan: those of consumers and export names, of protection, of owners, of moves, of data, of the approval, of the rules
 /// and of the alarms.
 pub fn judge(plan: &RunPlan<'_>, around: &Surroundings<'_>) -> Verdict {
     let mut judge =
@@ -86,6 +86,7 @@ pub fn judge(plan: &RunPlan<'_>, around: &Surroundings<'_>) -> Verdict {
         Task::Deploy(task) => judge.stacks_of_deploy(task),
         Task::Destroy(task) => judge.stacks_of_destroy(task),
     }
+    judge.verdict.refuse(plan.refusals_of_owners(around));
     judge.verdict.refuse(plan.refused_losses());
     if plan.guards.need_views() {
         judge.changes();

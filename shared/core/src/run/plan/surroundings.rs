@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Deployment, RunPlan, Work};
+use super::{Deployment, DoomedResource, RunPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::references::edges::Extract;
@@ -37,6 +37,8 @@ pub struct Questions {
     pub proxied: BTreeMap<RecordKey, Vec<String>>,
     /// The stacks outside of the run with which a move is not finished.
     pub partners: BTreeSet<RecordKey>,
+    /// For each stack, resources that it deletes, and that a stack of CloudFormation with the same name must not have.
+    pub doomed: BTreeMap<RecordKey, Vec<DoomedResource>>,
 }
 
 /// The answers to the [`Questions`]. What was not asked for is empty.
@@ -46,6 +48,8 @@ pub struct Surroundings<'s> {
     pub locks: Vec<(&'s RecordKey, Result<&'s Lock, &'s Error>)>,
     pub importers: BTreeMap<RecordKey, Result<Scan>>,
     pub partners: BTreeMap<RecordKey, Record>,
+    /// For each stack, one of its doomed resources that CloudFormation has.
+    pub in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
     /// What is wrong with the alarms of the run, or why they could not be looked at.
     pub alarm: Option<Result<Trouble>>,
     /// The response of the review function or why there is none, once [`Verdict::reviewer`](super::Verdict::reviewer) was asked.
@@ -60,6 +64,7 @@ impl RunPlan<'_> {
         let mut questions = Questions::default();
         for stack in &self.stacks {
             let key = stack.key();
+            questions.doomed.insert(key.clone(), stack.doomed());
             match &stack.work {
                 Work::Deploy(deployment) => {
                     questions.add_deployment(deployment, timing);
@@ -87,6 +92,7 @@ impl RunPlan<'_> {
             }
         }
         questions.all_records |= questions.locks;
+        questions.doomed.retain(|_, resources| !resources.is_empty());
         questions.proxied.retain(|_, exports| !exports.is_empty());
         questions
     }

@@ -63,6 +63,7 @@ impl RunPlan<'_> {
             shown.paths.clone_from(&stack.paths);
             shown.known = Rc::clone(&known);
             shown.denying.clone_from(&all_denying);
+            shown.goes_back = self.config.action() == Action::Rollback;
             shown.follows = stack.reason() == StackReason::Follower;
             shown.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
             shown.readers = self.affected_readers(stack, around);

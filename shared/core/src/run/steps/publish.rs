@@ -13,7 +13,8 @@ use crate::digest::Digest;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan::provenance::{Tracer, fingerprint};
-use crate::plan::{Exposure, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
+use crate::plan::restoration::{ReleasedResources, released_resources};
+use crate::plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
 use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
 use crate::references::{export_state, origins};
@@ -23,7 +24,7 @@ use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
-use crate::state::{Deploy, Provenances, Record, ResourceState};
+use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
 use crate::template::{StackTree, ValueSources};
 
 /// The results of evaluating the templates of a stack with its resources on record.
@@ -41,6 +42,10 @@ pub struct Evaluation {
     adopted: BTreeSet<String>,
     /// What becomes [`Deploy::left_over`].
     unwanted: Vec<String>,
+    /// What becomes [`Deploy::resources`].
+    resources: ReleasedResources,
+    /// Whether the run is a rollback.
+    goes_back: bool,
     /// What the stack is deployed from. It has to be stored before the records are.
     pub revision: Option<EncodedRevision>,
 }
@@ -80,6 +85,8 @@ impl Evaluation {
             captured,
             adopted: BTreeSet::new(),
             unwanted,
+            resources: released_resources(record, wanted),
+            goes_back: false,
             revision: None,
         }
     }
@@ -132,6 +139,7 @@ impl Evaluation {
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
         Ok(Self {
             adopted,
+            goes_back: bound.inputs.config.restoration.is_some(),
             revision: Some(revision.encode()),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
         })
@@ -158,9 +166,30 @@ impl Evaluation {
 
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
 pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation) {
+    if evaluation.goes_back {
+        retain_spared(&mut records.record, plan);
+    }
     record_outputs(records, plan, evaluation, &plan.held);
     record_reads(records, plan, evaluation, false);
     record_deploy(records, plan, evaluation, false);
+}
+
+/// Notes which resources a rollback leaves in AWS. If its clean-up does not take place, no other run may delete them either.
+fn retain_spared(record: &mut Record, plan: &Plan) {
+    for step in plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.lets_go()) {
+        let Some(planned) = step.pending() else { continue };
+        if step.id == step.logical_id {
+            let Some(mut state) = record.resource(&step.id) else { continue };
+            state.set_deletion_policy(Some(DeletionPolicy::Retain));
+            record.put_resource(&step.id, state);
+        } else if let Some(mut pending) =
+            record.pending_deletes().into_iter().find(|it| it.is_same_resource(&planned))
+        {
+            record.remove_pending_delete(&pending);
+            pending.state.set_deletion_policy(Some(DeletionPolicy::Retain));
+            record.add_pending_delete(&pending);
+        }
+    }
 }
 
 /// Returns the exports of the stack and its nested stacks, as the records in S3 have them, by path. Stacks
@@ -262,8 +291,15 @@ pub(crate) fn record_deploy(
             continue;
         };
         held_exports.retain(|name| !stack.published.export_names.contains(name));
+        // An unchanged stack is not written only because an earlier release has not listed its resources.
+        let lists_resources = plan.has_steps() || plan.publishes || !before.resources.is_empty();
+        let mut resources = Map::new();
+        if path.is_empty() && lists_resources {
+            resources.extend(evaluation.resources.iter().map(|(id, it)| (id.clone(), it.as_str().into())));
+        }
         record.set_deploy(&Deploy {
             held_exports,
+            resources,
             deployed: deployed || before.deployed,
             // Until the deploy has succeeded, the stack may still be built on the values of the last one.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },

@@ -305,6 +305,11 @@ impl UnplannedStack {
         self.stack.inputs.config.reason
     }
 
+    /// Returns what the stack goes back to, if the run is a rollback.
+    pub const fn restoration(&self) -> Option<&plan::restoration::Restoration> {
+        self.stack.inputs.config.restoration.as_ref()
+    }
+
     /// Returns the stack with its nested stacks.
     pub(crate) fn tree(&self) -> Result<StackTree<'_>> {
         self.stack.tree(|path| {
@@ -414,7 +419,8 @@ impl UnplannedStack {
     /// published is refused before anything is touched.
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
-        let mut plan = plan::build(&tree, &self.record, imported, &self.recreate)?;
+        let mut plan =
+            plan::build_restoring(&tree, &self.record, imported, &self.recreate, self.restoration())?;
         if let Some(adopted) = &self.adopted {
             plan::adopt(&mut plan, &self.routing.account, &adopted.resources)?;
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;

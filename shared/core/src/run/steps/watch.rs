@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::digest::Digest;
 use crate::error::{Code, Error};
 use crate::input::execution::StartDeploy;
-use crate::input::options::{LockTimeout, OnExportChange, Options};
+use crate::input::options::{LockTimeout, OnExportChange, OnExportRemoval, Options};
 use crate::run::{Run, document};
 
 /// The seconds between two looks. The history of an alarm tells what has happened in between.
@@ -75,21 +75,15 @@ impl AlarmRollback {
         let name: String =
             format!("{}{}", Self::PREFIX, Digest::of(deploy.execution.as_bytes())).chars().take(30).collect();
         let machine = deploy.execution.rsplit_once(':').map_or("", |(machine, _)| machine);
-        let Options {
-            cfn_fallback,
-            on_export_change,
-            on_export_removal,
-            service_calls,
-            stack_concurrency,
-            ..
-        } = *options;
+        let Options { cfn_fallback, on_export_change, service_calls, stack_concurrency, .. } = *options;
         let lock_timeout = LockTimeout { lock_wait_seconds: WAIT_IN_LINE, supersede: false };
         let input = StartDeploy {
             rollback_to: Some(format!("{}~1", deploy.name)),
             options: Options {
                 cfn_fallback,
                 on_export_change,
-                on_export_removal,
+                // Another stack may have begun to import a new export, and must not keep the rest from going back.
+                on_export_removal: OnExportRemoval::Retire,
                 service_calls,
                 stack_concurrency,
                 lock_timeout,

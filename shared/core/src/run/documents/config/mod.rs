@@ -23,6 +23,7 @@ use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::Retained;
+use crate::plan::restoration::Restoration;
 use crate::references::edges::{Edge, EdgeKind};
 use crate::revision::history::Occasion;
 use crate::run::plan::{Action, Guards, StackReason};
@@ -154,6 +155,8 @@ pub struct StackConfig {
     pub repeated_revision: Option<Digest>,
     /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
     pub expected_revision: Option<String>,
+    /// In a rollback, the resources to which the stack goes back.
+    pub restoration: Option<Restoration>,
     pub app: Option<AppMembership>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
@@ -328,7 +331,8 @@ impl DeployTask {
     /// let go of them before the second may delete any.
     pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         let leaves = |key: &RecordKey| self.stack(key).is_ok_and(|stack| stack.reason.leaves());
-        let has_moves = self.requests.moves != MoveResources::default();
+        let moves_back = |stack: &StackConfig| stack.restoration.as_ref().is_some_and(|it| it.has_moves);
+        let has_moves = self.requests.moves != MoveResources::default() || self.stacks.iter().any(moves_back);
         order.retain(|edge| has_moves && leaves(&edge.consumer));
         order
     }
@@ -370,6 +374,7 @@ impl StackConfig {
             existing: IndexMap::new(),
             repeated_revision: None,
             expected_revision: None,
+            restoration: None,
             app: None,
             stage: String::new(),
             unnamed_stage: None,
@@ -387,7 +392,13 @@ impl StackConfig {
     pub fn planned_part(&self) -> Value {
         let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
         // A stack expires some time after its deploy, not after its plan.
-        serde_json::json!(Self { reason, expiry: None, depends_on: BTreeSet::new(), ..self.clone() })
+        serde_json::json!(Self {
+            reason,
+            expiry: None,
+            restoration: None,
+            depends_on: BTreeSet::new(),
+            ..self.clone()
+        })
     }
 
     /// Returns the alarms that the stack has after the deploy.
@@ -398,7 +409,10 @@ impl StackConfig {
 
     /// Returns when the stack expires after the deploy. One that begins with resources from elsewhere does not count as new.
     pub fn expires_at(&self, record: &Record) -> Option<i64> {
-        let before = record.deploy().and_then(|deploy| deploy.expires_at);
+        let deploy = record.deploy().unwrap_or_default();
+        // What one app has meant to go, another may mean to last.
+        let keeps_owner = deploy.app.map(|app| app.name) == self.app.as_ref().map(|app| app.name.clone());
+        let before = if keeps_owner { deploy.expires_at } else { None };
         let Some((expiry, now)) = self.expiry else { return before };
         let takes_over =
             self.adopted.is_some() || !self.existing.is_empty() || record.arrivals().next().is_some();

@@ -17,6 +17,7 @@ use crate::input::options::{Approval, Options, is_default};
 use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{RecordKey, Region, RoleArn, StackName};
+use crate::plan::restoration::Restoration;
 use crate::revision::history::Occasion;
 use crate::run::documents::saved_plan::{Basis, SavedPlan};
 use crate::run::plan::{ApprovedPlan, DataGuard, Guards, StackReason};
@@ -181,6 +182,7 @@ pub(super) struct StoredStack {
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     existing: IndexMap<String, String>,
     repeated_revision: Option<Digest>,
+    restoration: Option<Restoration>,
     #[serde(default, skip_serializing_if = "is_default")]
     follows: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -242,6 +244,7 @@ impl From<StoredStack> for StackConfig {
             adopted: stored.adopted,
             existing: stored.existing,
             repeated_revision: stored.repeated_revision,
+            restoration: stored.restoration,
             expected_revision: stored.tenure.expected_revision,
             app: stored.tenure.app,
             stage: stored.stage,
@@ -267,6 +270,7 @@ impl From<StackConfig> for StoredStack {
             adopted: config.adopted,
             existing: config.existing,
             repeated_revision: config.repeated_revision,
+            restoration: config.restoration,
             follows: config.reason == StackReason::Follower,
             is_former: config.reason.leaves(),
             is_dependency: config.reason == StackReason::Dependency,

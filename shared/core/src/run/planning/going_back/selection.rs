@@ -2,232 +2,256 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Moment, Returning, refusal};
+use super::target::NamedStacks;
+use super::{Returning, refusal};
 use crate::assembly::glob::glob_matches;
-use crate::assembly::input::DeployInput;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::revision::history::{Before, EntryKey, Histories, History};
-use crate::run::documents::history::Entry;
+use crate::revision::history::{Before, EntryKey, History, Occasion};
+use crate::revision::log::{Log, LoggedRun, Moment};
+use crate::run::documents::history::StoredEntry;
+use crate::run::documents::release::{Release, ReleasedStack};
 use crate::run::planning::moves::former::partners;
+use crate::state::Record;
 
-/// Returns the histories of the stacks that the input selects.
+/// What a rollback is aimed at.
+pub struct Aim<'a> {
+    pub log: &'a Log,
+    pub run: &'a LoggedRun,
+    pub release: &'a Release,
+    pub moment: Moment,
+    /// Whether only this run is to be undone. That concerns only the stacks which it has changed.
+    pub is_last: bool,
+    pub named: NamedStacks,
+    /// The app for which the caller asks.
+    pub app: Option<&'a str>,
+}
+
+/// Refuses a name that no stack with a history has.
 ///
 /// # Errors
-/// Returns `StackNotFound` for a name that no stack with a history has.
-pub fn selected(all: &Histories, input: &DeployInput) -> Result<Histories> {
-    let mut wanted = all.clone();
-    wanted.retain(|key, _| input.region.as_ref().is_none_or(|region| *region == key.region));
-    let matches = |pattern: &String, key: &RecordKey| glob_matches(pattern, key.stack.as_str());
-    if let Some(unknown) = input.stacks.iter().find(|pattern| !wanted.keys().any(|key| matches(pattern, key)))
-    {
-        let error = Error::new(Code::StackNotFound, format!("no stack `{unknown}` has a history"));
-        return Err(error
-            .hint("`cdkdctl history` lists them by their names in AWS")
-            .suggest(unknown, wanted.keys().map(|key| key.stack.as_str())));
-    }
-    wanted
-        .retain(|key, _| input.stacks.is_empty() || input.stacks.iter().any(|pattern| matches(pattern, key)));
-    Ok(wanted)
+/// Returns `StackNotFound`.
+pub fn check_named(log: &Log, named: &NamedStacks) -> Result<()> {
+    let everywhere = NamedStacks { patterns: Vec::new(), region: named.region.clone() };
+    let known = || log.histories.keys().filter(|key| everywhere.have(key)).map(|key| key.stack.as_str());
+    let Some(unknown) =
+        named.patterns.iter().find(|pattern| !known().any(|name| glob_matches(pattern, name)))
+    else {
+        return Ok(());
+    };
+    let error = Error::new(Code::StackNotFound, format!("no stack `{unknown}` has a history"));
+    Err(error.hint("`cdkdctl history` lists them by their names in AWS").suggest(unknown, known()))
 }
 
-/// Whose last deploy a rollback undoes. It is never just anybody's.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deployer {
-    /// The input names the stacks, so any deploy of these is meant.
-    Anybody,
-    App(String),
-    Caller(String),
+/// Returns the app that owns a stack. One that is gone belongs to the app of its last run.
+fn owner_of(record: &Record, undone: &[(EntryKey, StoredEntry)]) -> Option<String> {
+    match record.deploy() {
+        Some(deploy) => deploy.app.map(|app| app.name),
+        None => undone.last().and_then(|(_, stored)| stored.entry.app.clone()),
+    }
 }
 
-impl Deployer {
-    pub fn of(input: &DeployInput) -> Self {
-        match &input.app_name {
-            _ if !input.stacks.is_empty() => Self::Anybody,
-            Some(name) => Self::App(name.clone()),
-            None => Self::Caller(input.claims.started_by.clone()),
-        }
+impl<'a> Aim<'a> {
+    fn is_of_release(&self, key: &RecordKey) -> bool {
+        self.run.changed.contains(key) || !self.is_last && self.release.stack(key).is_some()
     }
 
-    pub fn has_made(&self, entry: &Entry) -> bool {
-        match self {
-            Self::Anybody => true,
-            Self::App(name) => entry.app.as_ref() == Some(name),
-            Self::Caller(name) => !name.is_empty() && entry.claims.started_by == *name,
-        }
+    /// Whether a stack of the release existed at the moment.
+    const fn existed(&self, stack: &ReleasedStack) -> bool {
+        if self.moment.is_before { !stack.is_new } else { !stack.leaves }
     }
 
-    /// Returns the error for a history without such a deploy.
-    pub fn has_no_deploy(&self) -> Error {
-        let whose = match self {
-            Self::App(name) => format!("the app `{name}`"),
-            Self::Caller(_) => "yours".to_owned(),
-            Self::Anybody => "these stacks".to_owned(),
+    fn names_stacks(&self) -> bool {
+        !self.named.patterns.is_empty()
+    }
+
+    /// Returns the runs that have created stacks since, which may have [joined](Self::has_joined) the release.
+    pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
+        if self.is_last || self.names_stacks() {
+            return Vec::new();
+        }
+        let creator = |(key, history): (&'a RecordKey, &'a History)| {
+            let first =
+                self.moment.undone(key, history).ok()?.first().filter(|entry| entry.before == Before::New)?;
+            Some((key, self.log.run_of(first)?))
         };
-        refusal(format!("the history has no deploy of {whose}"))
-            .hint("name the stacks, or a run with `--to`; `cdkdctl history` lists them")
-    }
-}
-
-impl Moment {
-    /// Whether a run has changed a stack since, or its history is too short to tell.
-    pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
-        !self.undone(key, history).is_ok_and(<[_]>::is_empty)
+        self.log.histories.iter().filter(|(key, _)| !self.is_of_release(key)).filter_map(creator).collect()
     }
 
-    /// Returns the stacks that were created since, each with the entry of that run.
-    pub fn created_since<'h>(&self, histories: &'h Histories) -> Vec<(&'h RecordKey, &'h EntryKey)> {
-        let first = |(key, history)| Some((key, self.undone(key, history).ok()?.first()?));
-        histories.iter().filter_map(first).filter(|(_, entry)| entry.before == Before::New).collect()
+    /// Whether a stack that a later run has created belongs to the release: that run is of the same app, has one of the release's
+    /// stacks, and the stack is in one of their stages. Another app may depend on these, so without a name the run must have chosen one.
+    pub fn has_joined(&self, key: &RecordKey, later: &Release) -> bool {
+        let Some(created) = later.stack(key) else { return false };
+        let is_own =
+            |stack: &ReleasedStack| self.release.stack(&stack.key()).is_some_and(|own| !own.is_dependency);
+        let is_same_app = match (&self.release.app, &later.app) {
+            (Some(app), Some(other)) => app == other && later.stacks.iter().any(is_own),
+            _ => later.chosen().any(is_own),
+        };
+        is_same_app && self.release.stacks.iter().any(|stack| stack.stage == created.stage)
     }
 
-    /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is its first entry that is undone, and
-    /// `anchor` an entry of the run of this moment.
+    /// Returns the stacks that may go back, each with its history.
+    pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
+        let is_meant =
+            |key: &RecordKey| self.names_stacks() || self.is_of_release(key) || joined.contains(key);
+        self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_meant(key)).collect()
+    }
+
+    /// Returns the entries that the rollback undoes in a stack.
     ///
     /// # Errors
-    /// Returns `CannotRollBack` if the stack existed without a revision that is still its own.
-    pub fn revision<'e>(
+    /// Returns the errors of [`Moment::undone`] and [`Moment::check_is_last`].
+    pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
+        let undone = self.moment.undone(key, history)?;
+        if self.is_last {
+            self.moment.check_is_last(key, undone)?;
+        }
+        Ok(undone)
+    }
+
+    /// Returns a warning if a stack does not go back, because it is no longer the same stack of the same app.
+    pub fn exclusion(
         &self,
         key: &RecordKey,
-        first: &'e EntryKey,
-        anchor: &Entry,
-    ) -> Result<Option<&'e Digest>> {
+        record: &Record,
+        undone: &[(EntryKey, StoredEntry)],
+    ) -> Option<String> {
+        let why = if self.is_other_stack(key, undone) {
+            "it has been destroyed since, and the stack of that name is another one".to_owned()
+        } else if self.is_of_other_app(key, record, undone) {
+            owner_of(record, undone).map_or_else(
+                || "another app has deployed it since".to_owned(),
+                |app| format!("it belongs to the app `{app}`"),
+            )
+        } else {
+            return None;
+        };
+        Some(self.left_behind(key, &why))
+    }
+
+    fn is_other_stack(&self, key: &RecordKey, undone: &[(EntryKey, StoredEntry)]) -> bool {
+        let Some((first, _)) = undone.first() else { return false };
+        let is_member = self.release.stack(key).is_some_and(|stack| self.existed(stack));
+        if first.before == Before::New && !self.moment.is_of(first) && is_member {
+            return true;
+        }
+        // A pruned stack is still the same if its own app or a rollback has brought it back.
+        undone.windows(2).any(|pair| {
+            let [(_, last), (next, created)] = pair else { return false };
+            let is_of_app =
+                |other: RecordKey| other != *key && self.release.chosen().any(|it| it.key() == other);
+            let is_same_app = match (&created.entry.app, &last.entry.app) {
+                (Some(app), Some(earlier)) => app == earlier,
+                _ => created.entry.keys().any(is_of_app),
+            };
+            last.entry.revision.is_none()
+                && !matches!(next.before, Before::Revision(_))
+                && next.occasion != Occasion::Rollback
+                && !is_same_app
+        })
+    }
+
+    fn is_of_other_app(&self, key: &RecordKey, record: &Record, undone: &[(EntryKey, StoredEntry)]) -> bool {
+        let owner = owner_of(record, undone);
+        let member = self.release.stack(key);
+        let is_own = owner == self.release.app
+            || owner.is_some() && owner.as_deref() == self.app
+            || owner.is_none() && member.is_none_or(|stack| !stack.is_dependency)
+            || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
+        // What the app itself has done to a dependency is undone, as long as its owner has not deployed it since.
+        let is_by_app = |entry: &EntryKey| {
+            self.moment.is_of(entry)
+                || self.run.owner.is_some()
+                    && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
+        };
+        let mut deploys = undone.iter().map(|(entry, _)| entry).filter(|entry| entry.occasion.is_deploy());
+        !is_own && !deploys.all(is_by_app)
+    }
+
+    /// Refuses to take the release of another app back for a caller who has named only an app.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack`.
+    pub fn check_app(&self, stacks: &BTreeMap<RecordKey, Returning>) -> Result<()> {
+        let Some(app) = self.app.filter(|_| !self.names_stacks() && !stacks.is_empty()) else {
+            return Ok(());
+        };
+        let is_own = |stack: &Returning| owner_of(&stack.record, &stack.undone).as_deref() == Some(app);
+        if self.release.app.as_deref() == Some(app) || stacks.values().any(is_own) {
+            return Ok(());
+        }
+        Err(refusal(format!("the run `{}` is no release of the app `{app}`", self.run.name))
+            .hint("run the command in the folder of its own app, or name the stacks"))
+    }
+
+    /// Returns the revision to which a stack goes back, or `None` if it did not exist. `first` is its first entry that is undone.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack` if the stack existed without a revision.
+    pub fn revision<'e>(key: &RecordKey, first: &'e EntryKey) -> Result<Option<&'e Digest>> {
         match &first.before {
             Before::Revision(digest) => Ok(Some(digest)),
-            Before::New if !self.is_of(first) && anchor.keys().any(|member| member == *key) => {
-                Err(cannot_go_back(key, first, "that run has created it anew"))
-            }
             Before::New => Ok(None),
             Before::Other => Err(cannot_go_back(key, first, "it had no revision of cdkd then")),
         }
     }
 
+    /// Returns a warning for each stack of the release that a run has changed since, and that the input does not select.
+    pub fn unselected(&self) -> Vec<String> {
+        let histories = self.log.histories.iter().filter(|(key, _)| self.release.stack(key).is_some());
+        let left =
+            histories.filter(|(key, history)| !self.named.have(key) && self.moment.has_changed(key, history));
+        left.map(|(key, _)| self.left_behind(key, "it is not selected")).collect()
+    }
+
+    /// Returns the stacks that existed at the moment, and have no history. They have been destroyed, unless they have a record.
+    pub fn without_history(&self) -> Vec<RecordKey> {
+        let keys = self.release.stacks.iter().filter(|stack| self.existed(stack)).map(ReleasedStack::key);
+        keys.filter(|key| !self.log.histories.contains_key(key)).collect()
+    }
+
+    pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
+        format!("{key} does not go back with the release of the run `{}`: {why}", self.run.name)
+    }
+
     /// Returns the other stacks of the unfinished moves of a rollback's stacks. A run makes its moves before any stack has an entry.
-    pub fn missing_partners(
-        &self,
-        stacks: &BTreeMap<RecordKey, Returning>,
-        all: &Histories,
-    ) -> BTreeSet<RecordKey> {
+    pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, Returning>) -> BTreeSet<RecordKey> {
         let mut missing = BTreeSet::new();
         for (key, stack) in stacks {
             missing.extend(
                 partners(&stack.record).into_iter().map(|name| RecordKey::new(name, key.region.clone())),
             );
         }
-        missing.retain(|key| {
-            !stacks.contains_key(key) && all.get(key).is_none_or(|history| !self.has_changed(key, history))
-        });
+        let is_as_then = |key: &RecordKey| {
+            self.log.histories.get(key).is_none_or(|history| !self.moment.has_changed(key, history))
+        };
+        missing.retain(|key| !stacks.contains_key(key) && is_as_then(key));
         missing
     }
 
-    /// Refuses a rollback that would destroy all stacks of the run of this moment.
+    /// Refuses a rollback that would destroy all stacks of the run.
     ///
     /// # Errors
     /// Returns `CannotRollBack`.
-    pub fn check_has_release(&self, stacks: &BTreeMap<RecordKey, Returning>, anchor: &Entry) -> Result<()> {
-        let is_gone = |key: RecordKey| stacks.get(&key).is_some_and(|stack| stack.revision.is_none());
-        let is_first = stacks.values().all(|stack| stack.revision.is_none()) && anchor.keys().all(is_gone);
+    pub fn check_has_release(&self, stacks: &BTreeMap<RecordKey, Returning>) -> Result<()> {
+        let is_gone =
+            |stack: &ReleasedStack| stacks.get(&stack.key()).is_some_and(|it| it.revision.is_none());
+        let is_first =
+            stacks.values().all(|stack| stack.revision.is_none()) && self.release.stacks.iter().all(is_gone);
         if !is_first || stacks.values().all(|stack| stack.record.is_new()) {
             return Ok(());
         }
-        let message =
-            format!("the run `{}` has created all of its stacks, so there is no earlier release", self.run);
+        let message = format!(
+            "the run `{}` has created all of its stacks, so there is no earlier release",
+            self.run.name
+        );
         Err(refusal(message).hint("`cdkdctl destroy` removes them"))
     }
-}
-
-/// Whether a stack that the run of an entry has created belongs to a release. It does if that run had one of the release's `members`,
-/// and the stack is in one of their stages.
-pub fn has_joined(created: &Entry, members: &BTreeSet<RecordKey>, of_members: &[Entry]) -> bool {
-    created.keys().any(|key| members.contains(&key))
-        && of_members.iter().any(|entry| entry.stage == created.stage)
 }
 
 pub fn cannot_go_back(key: &RecordKey, first: &EntryKey, why: &str) -> Error {
     refusal(format!("{key} cannot go back to before the run `{}`: {why}", first.run))
         .hint("go back to a later run, name only the other stacks, or deploy the earlier app")
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-    use crate::assembly::input::Claims;
-    use crate::references::edges::tests::key;
-    use crate::revision::history::Occasion;
-    use crate::run::documents::config::StackOfLevel;
-    use crate::state::{Deploy, Record};
-
-    fn input(mut fields: Value) -> DeployInput {
-        fields["rollbackTo"] = json!("previous");
-        DeployInput::parse(&fields).unwrap()
-    }
-
-    fn entry_key(at: i64, before: Before) -> EntryKey {
-        EntryKey { at, occasion: Occasion::Deploy, before, run: format!("run-{at}") }
-    }
-
-    fn of_stacks(names: &[&str]) -> Entry {
-        Entry {
-            stacks: names.iter().map(|name| StackOfLevel::new(&key(name), [])).collect(),
-            ..Entry::default()
-        }
-    }
-
-    #[test]
-    fn patterns_select_histories_and_a_name_without_one_is_refused() {
-        let all: Histories =
-            ["Dev-Api", "Prod-Api"].map(|name| (key(name), History::default())).into_iter().collect();
-        let found = selected(&all, &input(json!({"stacks": ["Dev-*"]}))).unwrap();
-        assert_eq!(found.into_keys().collect::<Vec<_>>(), [key("Dev-Api")]);
-        assert!(selected(&all, &input(json!({"region": "eu-west-1"}))).unwrap().is_empty());
-        assert_eq!(
-            selected(&all, &input(json!({"stacks": ["Dev"]}))).unwrap_err().code(),
-            Code::StackNotFound
-        );
-    }
-
-    #[test]
-    fn the_last_deploy_is_that_of_the_stacks_or_else_of_the_app_or_else_of_the_caller() {
-        let claims = Claims { started_by: "job".into(), ..Claims::default() };
-        let entry = Entry { app: Some("shop".into()), claims, ..Entry::default() };
-        let is_meant = |fields| Deployer::of(&input(fields)).has_made(&entry);
-        assert!(is_meant(json!({"stacks": ["Api"], "appName": "other"})));
-        assert!(is_meant(json!({"appName": "shop", "startedBy": "other"})));
-        assert!(!is_meant(json!({"appName": "other", "startedBy": "job"})));
-        assert!(is_meant(json!({"startedBy": "job"})));
-        assert!(!Deployer::of(&input(json!({}))).has_made(&Entry::default()));
-    }
-
-    #[test]
-    fn a_stack_that_was_created_anew_has_no_way_back() {
-        let moment = Moment::before(&entry_key(1, Before::New));
-        let own = entry_key(1, Before::New);
-        let later = entry_key(2, Before::New);
-        assert_eq!(moment.revision(&key("Api"), &own, &of_stacks(&["Api"])).unwrap(), None);
-        assert_eq!(moment.revision(&key("Web"), &later, &of_stacks(&["Api"])).unwrap(), None);
-        assert!(moment.revision(&key("Api"), &later, &of_stacks(&["Api"])).is_err());
-        assert!(moment.revision(&key("Api"), &entry_key(1, Before::Other), &Entry::default()).is_err());
-    }
-
-    #[test]
-    fn a_first_deploy_is_not_rolled_back_unless_it_only_added_a_stack() {
-        let mut record = Record::new(&key("Api"));
-        record.set_deploy(&Deploy { stack_id: "id".into(), deployed: true, ..Deploy::default() });
-        let stacks = [(key("Api"), Returning { record, revision: None, undone: Vec::new() })].into();
-        let moment = Moment::before(&entry_key(1, Before::New));
-        assert!(moment.check_has_release(&stacks, &of_stacks(&["Api"])).is_err());
-        assert!(moment.check_has_release(&stacks, &of_stacks(&["Api", "Net"])).is_ok());
-    }
-
-    #[test]
-    fn a_later_stack_joins_a_release_only_in_its_stage() {
-        let members = [key("Api")].into();
-        let in_stage = |stage: &str| Entry { stage: stage.into(), ..of_stacks(&["Api", "New"]) };
-        assert!(has_joined(&in_stage("Dev"), &members, &[in_stage("Dev")]));
-        assert!(!has_joined(&in_stage("Prod"), &members, &[in_stage("Dev")]));
-        assert!(!has_joined(&of_stacks(&["New"]), &members, &[Entry::default()]));
-    }
 }

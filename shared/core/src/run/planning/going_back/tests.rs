@@ -1,92 +1,326 @@
-use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::{Value, json};
+
+use super::resources::{Given, restorations};
+use super::selection::Aim;
+use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
-use crate::revision::history::Before;
-use crate::state::ResourceState;
+use crate::plan::restoration::{Restoration, identity_of};
+use crate::revision::history::{Before, Occasion};
+use crate::revision::log::{Log, ReleaseKey, owner_of};
+use crate::run::documents::release::Release;
+use crate::state::{AppMembership, Deploy, ResourceState};
 
 const QUEUE: &str = "AWS::SQS::Queue";
+const DAY: i64 = 24 * 60 * 60 * 1000;
 
 fn key(name: &str) -> RecordKey {
     RecordKey::parse(name, "eu-west-1").unwrap()
 }
 
-fn history(runs: &[(i64, Occasion)]) -> History {
-    let entry = |(at, occasion): &(i64, Occasion)| EntryKey {
-        at: *at,
-        occasion: *occasion,
-        before: Before::New,
-        run: format!("run-of-{at}-o-clock"),
-    };
-    History { entries: runs.iter().map(entry).collect(), is_trimmed: false }
+fn entry_key(at: i64, occasion: Occasion, before: Before) -> EntryKey {
+    EntryKey { at, occasion, before, run: format!("run-of-{at}-o-clock") }
 }
 
-fn times(entries: &[EntryKey]) -> Vec<i64> {
-    entries.iter().map(|it| it.at).collect()
+fn revision() -> Before {
+    Before::Revision(crate::digest::Digest::of(b"revision"))
+}
+
+/// The runs of an account, all by the same caller.
+#[derive(Default)]
+struct Account {
+    places: Vec<String>,
+    releases: BTreeMap<i64, Release>,
+}
+
+impl Account {
+    /// Adds a run. Each stack is a name with marks: `+` is created, `~` is changed, `?` fails as a new one, `&` is a dependency.
+    fn run(mut self, at: i64, occasion: Occasion, app: Option<&str>, stacks: &[&str]) -> Self {
+        let mut listed = Vec::new();
+        for stack in stacks {
+            let name = stack.trim_matches(['+', '~', '?', '&']);
+            let is_new = stack.contains(['+', '?']);
+            listed.push(json!({
+                "stack": name, "region": "eu-west-1", "needs": [], "app": app, "isNew": is_new,
+                "changes": stack.contains(['+', '~', '?']), "isDependency": stack.contains('&'),
+            }));
+            if stack.contains(['+', '~']) {
+                let before = if is_new { Before::New } else { revision() };
+                self.places.push(entry_key(at, occasion, before).place(&key(name), "cdkd"));
+            }
+        }
+        let run = entry_key(at, occasion, Before::New).run;
+        self.places.push(ReleaseKey { at, occasion, owner: owner_of(app, "ci"), run }.place("cdkd"));
+        let release = json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed });
+        self.releases.insert(at, serde_json::from_value(release).unwrap());
+        self
+    }
+
+    fn deploy(self, at: i64, app: Option<&str>, stacks: &[&str]) -> Self {
+        self.run(at, Occasion::Deploy, app, stacks)
+    }
+
+    fn log(&self) -> Log {
+        Log::of_listing(self.places.iter().map(String::as_str), "cdkd")
+    }
+
+    fn last_deploy(&self, deployer: Deployer, stacks: &[&str]) -> Result<i64> {
+        let log = self.log();
+        let patterns = stacks.iter().map(|&name| name.to_owned()).collect();
+        let search = LastDeploy { deployer, stacks: NamedStacks { patterns, region: None } };
+        let read: Vec<_> =
+            search.candidates(&log).into_iter().map(|run| (run, self.releases[&run.at].clone())).collect();
+        search.choose(&log, &read).map(|(run, _)| run.at)
+    }
+
+    fn aim<'a>(&'a self, log: &'a Log, release: &str) -> Aim<'a> {
+        let (run, moment) = log.find(release).unwrap();
+        Aim {
+            log,
+            run,
+            release: &self.releases[&run.at],
+            moment,
+            is_last: false,
+            named: NamedStacks::default(),
+            app: None,
+        }
+    }
+}
+
+fn app(name: &str) -> Deployer {
+    Deployer::App(name.to_owned())
 }
 
 #[test]
 fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
-    let deploys =
-        |times: &[i64]| history(&times.iter().map(|at| (*at, Occasion::Deploy)).collect::<Vec<_>>());
-    let all: Histories = [(key("A"), deploys(&[1, 2, 4])), (key("B"), deploys(&[1, 3]))].into();
-    let undone = |release: &str, stack: &str| {
-        times(Moment::find(release, &all).unwrap().undone(&key(stack), &all[&key(stack)]).unwrap())
+    let account = Account::default()
+        .deploy(1, None, &["+A", "+B"])
+        .deploy(2, None, &["~A", "B"])
+        .deploy(3, None, &["~B"])
+        .deploy(4, None, &["~A"]);
+    let log = account.log();
+    let undone = |release: &str, stack: &str, history: &History| {
+        let (_, moment) = log.find(release).unwrap();
+        moment.undone(&key(stack), history).map(|entries| entries.iter().map(|it| it.at).collect::<Vec<_>>())
     };
-    assert_eq!([undone("run-of-2", "A"), undone("run-of-2", "B")], [vec![4], vec![3]]);
-    assert_eq!([undone("run-of-2~1", "A"), undone("run-of-4~1", "B")], [vec![2, 4], vec![]]);
-    for unknown in ["run-of-5", "run-of-", "run"] {
-        assert_eq!(Moment::find(unknown, &all).unwrap_err().code(), Code::CannotRollBack);
+    let table: [(_, _, &[i64]); 4] = [
+        ("run-of-2", "A", &[4]),
+        ("run-of-2", "B", &[3]),
+        ("run-of-2~1", "A", &[2, 4]),
+        ("run-of-4~1", "B", &[]),
+    ];
+    for (release, stack, expected) in table {
+        assert_eq!(
+            undone(release, stack, &log.histories[&key(stack)]).unwrap(),
+            expected,
+            "{release} {stack}"
+        );
     }
-    let trimmed = History { is_trimmed: true, ..deploys(&[3, 5]) };
-    assert!(Moment::find("run-of-2", &all).unwrap().undone(&key("B"), &trimmed).is_err());
-    assert_eq!(times(Moment::find("run-of-3~1", &all).unwrap().undone(&key("B"), &trimmed).unwrap()), [3, 5]);
+    for unknown in ["run-of-5", "run-of-", "run"] {
+        assert_eq!(log.find(unknown).unwrap_err().code(), Code::CannotRollBack);
+    }
+    let trimmed = History { is_trimmed: true, entries: log.histories[&key("B")].entries[1..].to_vec() };
+    assert!(undone("run-of-2", "B", &trimmed).is_err());
+    assert_eq!(undone("run-of-3~1", "B", &trimmed).unwrap(), [3]);
 }
 
 #[test]
-fn the_last_deploy_is_neither_a_rollback_nor_a_repeat() {
-    let runs = [(1, Occasion::Deploy), (2, Occasion::Deploy), (3, Occasion::Follow), (4, Occasion::Rollback)];
-    let all: Histories = [(key("A"), history(&runs))].into();
-    let found = deploys(&all);
-    assert_eq!(found.iter().map(|(_, it)| it.at).collect::<Vec<_>>(), [2, 1]);
-    let is_last = |entry| {
-        let moment = Moment::before(entry);
-        moment.check_is_last(&key("A"), moment.undone(&key("A"), &all[&key("A")]).unwrap()).is_ok()
-    };
-    assert_eq!([is_last(found[0].1), is_last(found[1].1)], [true, false]);
+fn the_last_deploy_may_have_left_no_stack_with_a_history() {
+    let shop = Some("shop");
+    let account = Account::default()
+        .deploy(1, shop, &["+Shop"])
+        .deploy(2, shop, &["~Shop"])
+        .deploy(3, shop, &["Shop", "?Extra"])
+        .deploy(4, Some("blog"), &["+Blog"])
+        .run(5, Occasion::Rollback, shop, &["~Shop"]);
+    assert_eq!(account.last_deploy(app("shop"), &[]).unwrap(), 3);
+    assert_eq!(account.last_deploy(Deployer::Anybody, &["Shop", "Extra"]).unwrap(), 3);
+    assert_eq!(account.last_deploy(Deployer::Anybody, &["Shop"]).unwrap(), 2);
+    assert!(
+        account.last_deploy(app("wiki"), &[]).unwrap_err().message().contains("no deploy of the app `wiki`")
+    );
 }
 
-/// Returns a stack that has a queue `now`, had one `earlier`, and has had these moves.
-fn stack(name: &str, (earlier, now): (&str, &str), moves: &[(&str, &str)]) -> (RecordKey, Returning) {
-    let place = |text: &str| {
-        let (stack, id) = text.split_once('.').unwrap();
-        ResourceLocation { stack: stack.parse().unwrap(), logical_id: id.to_owned() }
+#[test]
+fn a_caller_with_several_apps_has_to_say_which_is_meant() {
+    let caller = || Deployer::Caller("ci".to_owned());
+    let one =
+        Account::default().deploy(1, None, &["+A"]).deploy(2, None, &["+B"]).deploy(3, None, &["~A", "B"]);
+    assert_eq!(one.last_deploy(caller(), &[]).unwrap(), 3);
+    let refusal = one.deploy(4, None, &["&A", "+C"]).last_deploy(caller(), &[]).unwrap_err();
+    assert!(refusal.message().contains("`run-of-4-o-clock` of C; `run-of-3-o-clock` of A, B"), "{refusal}");
+}
+
+#[test]
+fn undoing_the_last_deploy_never_goes_forward() {
+    let shop = Some("shop");
+    let mut account = Account::default()
+        .deploy(1, shop, &["+A"])
+        .deploy(2, shop, &["~A"])
+        .deploy(3, shop, &["~A"])
+        .run(4, Occasion::Rollback, shop, &["~A"]);
+    for (release, is_refused) in
+        [("run-of-3~1", false), ("run-of-2", false), ("run-of-3", false), ("run-of-1", true)]
+    {
+        let moment = account.log().find(release).unwrap().1;
+        account.releases.get_mut(&4).unwrap().returns_to = Some(moment);
+        assert_eq!(account.last_deploy(app("shop"), &[]).is_err(), is_refused, "{release}");
+    }
+}
+
+#[test]
+fn a_later_stack_joins_only_the_release_of_its_own_app() {
+    let table: [(_, _, &[&str], _); 5] = [
+        (Some("shop"), Some("shop"), &["&Shop", "+Extra"], true),
+        (Some("shop"), Some("blog"), &["&Shop", "+Extra"], false),
+        (Some("shop"), Some("shop"), &["+Extra"], false),
+        (None, None, &["Shop", "+Extra"], true),
+        (None, None, &["&Shop", "+Extra"], false),
+    ];
+    for (first, later, stacks, joins) in table {
+        let account = Account::default().deploy(1, first, &["+Shop"]).deploy(2, later, stacks);
+        let log = account.log();
+        let aim = account.aim(&log, "run-of-1");
+        assert_eq!(aim.creators().len(), 1);
+        assert_eq!(aim.has_joined(&key("Extra"), &account.releases[&2]), joins, "{later:?} {stacks:?}");
+    }
+}
+
+#[test]
+fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
+    let exclusion = |account: Account, owner: &str| {
+        let log = account.log();
+        let aim = account.aim(&log, "run-of-2");
+        let mut record = Record::new(&key("B"));
+        let app = Some(AppMembership { name: owner.to_owned(), stage: String::new() });
+        record.set_deploy(&Deploy { app, ..Deploy::default() });
+        let undone = aim.undone(&key("B"), &log.histories[&key("B")]).unwrap();
+        let undone: Vec<_> = undone.iter().map(|entry| (entry.clone(), StoredEntry::default())).collect();
+        aim.exclusion(&key("B"), &record, &undone).unwrap_or_default()
     };
+    let shop = Some("shop");
+    let first = || Account::default().deploy(2, shop, &["+A", "+B"]);
+    assert_eq!(exclusion(first().deploy(3, shop, &["~B"]), "shop"), "");
+    assert!(
+        exclusion(first().deploy(3, Some("blog"), &["~B"]), "blog").contains("belongs to the app `blog`")
+    );
+    let recreated = Account::default().deploy(2, shop, &["+A", "B"]).deploy(3, shop, &["+B"]);
+    assert!(exclusion(recreated, "shop").contains("has been destroyed since"));
+}
+
+#[test]
+fn the_history_of_a_pruned_stack_stays_while_its_app_can_go_back_there() {
+    let shop = Some("shop");
+    let account = Account::default()
+        .deploy(1, shop, &["+A", "+Pruned"])
+        .deploy(2, shop, &["A", "~Pruned"])
+        .deploy(3, shop, &["A", "?Failed"]);
+    let log = account.log();
+    let obsolete = |deployed: &str, now: i64| {
+        let found = log.obsolete(|stack| *stack == key(deployed), now);
+        (
+            found.histories.iter().map(|it| it.stack.to_string()).collect::<Vec<_>>().join(" "),
+            found.releases.len(),
+        )
+    };
+    assert_eq!(obsolete("A", 100 * DAY), (String::new(), 0));
+    assert_eq!(obsolete("None", DAY / 2), (String::new(), 0));
+    assert_eq!(obsolete("None", 2 * DAY), ("A Pruned".to_owned(), 0));
+    assert_eq!(obsolete("None", 100 * DAY), ("A Pruned".to_owned(), 1));
+}
+
+fn queue(name: &str) -> ResourceState {
+    let mut state =
+        ResourceState::new(QUEUE, &format!("https://sqs.eu-west-1.amazonaws.com/123456789012/{name}"));
+    state.set_update_replace_policy(Some(crate::state::DeletionPolicy::Retain));
+    state
+}
+
+/// Returns a stack that had queues with the ids `earlier`, has the queues `now` by their ids, and has these entries to undo.
+fn stack(name: &str, earlier: &[&str], now: &[(&str, &str)], undone: &[Value]) -> (RecordKey, Returning) {
     let mut record = Record::new(&key(name));
-    let state: ResourceState =
-        serde_json::from_value(json!({ "physicalId": "q", "resourceType": QUEUE, "properties": {} }))
-            .unwrap();
-    record.put_resource(now, state);
-    let templates = [(String::new(), json!({ "Resources": { earlier: { "Type": QUEUE } } }))].into();
-    let entry = |(at, (from, to)): (i64, &(&str, &str))| {
-        (at, Entry { moves: vec![Moved { from: place(from), to: place(to) }], ..Entry::default() })
+    for (id, physical) in now {
+        record.put_resource(id, queue(physical));
+    }
+    let resources: BTreeMap<_, _> = earlier.iter().map(|id| (id, json!({ "Type": QUEUE }))).collect();
+    let templates = [(String::new(), json!({ "Resources": resources }))].into();
+    let entry = |(at, stored): (i64, &Value)| {
+        (entry_key(at, Occasion::Deploy, revision()), serde_json::from_value(stored.clone()).unwrap())
     };
-    let undone = (0..).zip(moves).map(entry).collect();
+    let undone = (0..).zip(undone).map(entry).collect();
     (key(name), Returning { record, revision: Some(Revision { templates, ..Revision::default() }), undone })
 }
 
-#[test]
-fn a_resource_goes_back_along_all_of_its_moves() {
-    let back = |stacks: &[(RecordKey, Returning)]| {
-        let mappings = moves_back(&stacks.iter().cloned().collect())?;
-        Ok::<_, Error>(json!(mappings.into_iter().flat_map(|it| it.resources).collect::<BTreeMap<_, _>>()))
+fn moved(from: &str, to: &str) -> Value {
+    let place = |text: &str| {
+        let (stack, id) = text.split_once('.').unwrap();
+        json!({ "stack": stack, "logicalId": id })
     };
-    let twice = stack("A", ("X", "Z"), &[("A.X", "A.Y"), ("A.Y", "A.Z"), ("A.Y", "A.Z")]);
-    assert_eq!(back(&[twice]).unwrap(), json!({ "A.Z": "A.X" }));
-    assert_eq!(back(&[stack("A", ("X", "X"), &[("A.X", "A.Y"), ("A.Y", "A.X")])]).unwrap(), json!({}));
-    let target = stack("B", ("Other", "X"), &[("A.X", "B.X")]);
-    assert_eq!(back(&[stack("A", ("X", "Other"), &[]), target.clone()]).unwrap(), json!({ "B.X": "A.X" }));
-    assert!(back(&[target]).unwrap_err().message().contains("has come from `A.X`"));
-    let mut importer = stack("A", ("X", "Y"), &[]);
-    importer.1.undone.push((0, Entry { imported: vec!["Y".into()], ..Entry::default() }));
-    assert!(back(&[importer]).unwrap_err().message().contains("was imported since"));
+    json!({ "moves": [{ "from": place(from), "to": place(to) }] })
+}
+
+fn planned(operation: &str, id: &str) -> Value {
+    json!({ "changes": [{ "operation": operation, "logicalId": id, "type": QUEUE }] })
+}
+
+/// Returns the restoration of the stack `A`. The stack `B` has a history.
+fn restoration(stacks: &[(RecordKey, Returning)], given: &Given) -> Result<Restoration> {
+    let log = Account::default().deploy(1, None, &["+B"]).log();
+    let mut all = restorations(&stacks.iter().cloned().collect(), &Moment::default(), &log, given)?;
+    Ok(all.remove(&key("A")).unwrap_or_default())
+}
+
+#[test]
+fn a_resource_of_the_release_is_found_wherever_it_has_gone() {
+    let identity = identity_of(&queue("first"));
+    let entry = |removal: Value| json!({ "found": { "X": identity }, "removed": { &identity: removal } });
+    let of = |removals: &[Value]| {
+        let undone: Vec<Value> = removals.iter().cloned().map(entry).collect();
+        restoration(&[stack("A", &["X"], &[("X", "second")], &undone)], &Given::new())
+    };
+    let retained = json!({ "retained": queue("first").without_values() });
+    assert_eq!(
+        of(std::slice::from_ref(&retained)).unwrap().retained["X"].physical_id(),
+        queue("first").physical_id()
+    );
+    assert!(of(&[retained, json!("deleted")]).unwrap().retained.is_empty(), "the first run has failed");
+    let departed = of(&[json!({ "moved": { "stack": "B", "logicalId": "Y" } })]).unwrap_err();
+    assert!(departed.message().contains("`A.X` has moved to `B.Y`"), "{departed}");
+}
+
+#[test]
+fn entries_of_20285cab_tell_the_resources_by_their_moves() {
+    let resources =
+        |stacks: &[(RecordKey, Returning)]| restoration(stacks, &Given::new()).map(|it| json!(it.resources));
+    let at_home = json!({ "X": identity_of(&queue("q")) });
+    let twice = [moved("A.X", "A.Y"), moved("A.Y", "A.Z"), moved("A.Y", "A.Z")];
+    assert_eq!(resources(&[stack("A", &["X"], &[("Z", "q")], &twice)]).unwrap(), at_home);
+    let and_back = [moved("A.X", "A.Y"), moved("A.Y", "A.X")];
+    assert_eq!(resources(&[stack("A", &["X"], &[("X", "q")], &and_back)]).unwrap(), at_home);
+    let over_deleted = [planned("delete", "Main"), moved("A.X", "A.Main")];
+    assert_eq!(resources(&[stack("A", &["X", "Main"], &[("Main", "q")], &over_deleted)]).unwrap(), at_home);
+    let source = stack("A", &["X"], &[], &[json!({})]);
+    let target = stack("B", &[], &[("X", "q")], &[moved("A.X", "B.X")]);
+    assert_eq!(resources(&[source, target.clone()]).unwrap(), at_home);
+    assert!(resources(&[target]).unwrap_err().message().contains("has come from `A.X`"));
+}
+
+#[test]
+fn entries_of_20285cab_allow_only_the_deletes_of_what_they_have_created() {
+    let undone = [planned("create", "New"), planned("adopt", "Imported")];
+    let now = [("New", "new"), ("Imported", "imported"), ("Unknown", "unknown")];
+    let found = restoration(&[stack("A", &[], &now, &undone)], &Given::new()).unwrap();
+    let deletable: BTreeSet<_> =
+        now.iter().filter(|(_, name)| found.may_delete(&queue(name), false)).map(|it| it.0).collect();
+    assert_eq!(deletable, ["New"].into());
+}
+
+#[test]
+fn entries_of_20285cab_do_not_name_what_a_replacement_has_retained() {
+    let stacks = [stack("A", &["X"], &[("X", "second")], &[planned("replace", "X")])];
+    let refusal = restoration(&stacks, &Given::new()).unwrap_err();
+    assert!(refusal.hint_text().unwrap().contains("--adopt A:X=ID"), "{refusal}");
+    let given = [(key("A"), [("X".to_owned(), queue("first").physical_id().to_owned())].into())].into();
+    assert!(restoration(&stacks, &given).unwrap().retained["X"].is_imported());
 }

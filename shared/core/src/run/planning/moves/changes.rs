@@ -27,11 +27,15 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     let nested: IndexMap<_, _> = moves.iter().filter(|it| it.enters(key)).flat_map(|it| &it.nested).collect();
     let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
     let own: Vec<&Move> = moves.iter().filter(|it| it.leaves(key)).collect();
+    changes.extend(evictions(key, record, moves));
     if own.is_empty() {
         return changes;
     }
     let renamed = |id: String| {
-        let found = own.iter().find(|it| !it.crosses() && it.from.logical_id == id);
+        // After a swap, the old id has another resource, and all dependencies have their new names.
+        let is_swapped =
+            |it: &Move| record.view(&id).is_some_and(|state| state.physical_id() != it.physical_id);
+        let found = own.iter().find(|it| !it.crosses() && it.from.logical_id == id && !is_swapped(it));
         found.map_or(id, |it| it.to.logical_id.clone())
     };
     let leave = |id: &str, state: ResourceState, leaving: &Move| {
@@ -50,7 +54,12 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
             changes.extend([Change::Forget(left.clone()), leave(&left.logical_id, left.state, leaving)]);
         }
     }
+    // One resource may take the place that another leaves, so all places are vacated first.
+    let mut placed = Vec::new();
     for (id, found) in record.resources() {
+        if evicts(key, moves, id, found) {
+            continue;
+        }
         let mut state = found.clone();
         state.set_dependencies(&found.dependencies().into_iter().map(renamed).collect::<Vec<_>>());
         let Some(leaving) =
@@ -64,7 +73,26 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
         if leaving.crosses() {
             state.add_former_outputs(outputs_naming(key, record, id, found));
         }
-        changes.push(leave(id, state, leaving));
+        changes.push(Change::Remove { logical_id: id.to_owned() });
+        placed.push(leave(id, state, leaving));
+    }
+    changes.extend(placed);
+    changes
+}
+
+/// Whether a resource has to make room for another, and does not move itself.
+fn evicts(key: &RecordKey, moves: &[Move], id: &str, state: &ResourceState) -> bool {
+    let is_it = |moved: &Move| moved.physical_id == state.physical_id();
+    let wants_place = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.logical_id == id;
+    let takes_it = |moved: &Move| moved.leaves(key) && moved.from.logical_id == id && is_it(moved);
+    moves.iter().any(|moved| wants_place(moved) && !is_it(moved)) && !moves.iter().any(takes_it)
+}
+
+/// Returns the changes that let the resources wait for their delete whose places others take.
+fn evictions(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (id, state) in record.resources().filter(|(id, state)| evicts(key, moves, id, state)) {
+        changes.push(Change::Later(pending(id, state)));
         changes.push(Change::Remove { logical_id: id.to_owned() });
     }
     changes

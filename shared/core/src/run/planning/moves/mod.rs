@@ -8,6 +8,7 @@ mod equal;
 pub mod former;
 pub mod mapping;
 mod requested;
+mod restored;
 #[cfg(test)]
 mod tests;
 mod undone;
@@ -27,6 +28,7 @@ pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
+use crate::plan::restoration::ReleasedResources;
 use crate::plan::snapshots::has_sources;
 use crate::plan::{Operation, Plan, identity, is_wanted_in};
 use crate::provider::single_resource_stack;
@@ -49,6 +51,9 @@ pub struct Move {
     /// The `AWS::StackId` of each nested stack around the new place, by its path.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub nested: IndexMap<String, String>,
+    /// Whether the resource that is at the new place has to make room. It then waits for its delete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub displaces: bool,
 }
 
 impl Move {
@@ -174,6 +179,8 @@ struct MovingStack {
     /// The resource states that have left and have arrived nowhere, by their ids. The templates do not have
     /// these ids.
     strays: Vec<(String, ResourceState)>,
+    /// In a rollback, the resources to which the stack goes back.
+    released: Option<ReleasedResources>,
 }
 
 impl MovingStack {
@@ -208,6 +215,8 @@ pub struct Mover {
     pub ambiguities: Vec<Ambiguity>,
     /// The moves of equal resources that something prevents, each with the reason.
     blocked: Vec<(Move, String)>,
+    /// The errors about the resources with data that a rollback cannot move back.
+    unrestored: Vec<Error>,
 }
 
 impl Mover {
@@ -241,6 +250,7 @@ impl Mover {
                 wanted: wanted.collect(),
                 nested: nested.collect(),
                 strays: Vec::new(),
+                released: stack.restoration().map(|it| it.resources.clone()),
             })
         };
         let stacks = stacks.iter().map(stack).collect::<Result<_>>()?;
@@ -252,7 +262,9 @@ impl Mover {
             moves: Vec::new(),
             ambiguities: Vec::new(),
             blocked: Vec::new(),
+            unrestored: Vec::new(),
         };
+        mover.move_back();
         if Safeguard::ResumeMoves.is_on() {
             mover.make(mover.unfinished());
         }
@@ -337,6 +349,7 @@ impl Mover {
                 Some(Error::new(Code::CannotMove, message).hint(hint))
             }));
         }
+        errors.extend(self.unrestored.iter().cloned());
         errors.extend(self.refusals_of_former_stacks(allowed));
         errors.extend(self.stacks.iter().flat_map(|stack| self.refusals_of_old_ids(stack)));
         errors
@@ -350,7 +363,9 @@ impl Mover {
         let refusal = |(left, to): (PendingDelete, ResourceLocation)| {
             let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.state);
             let is_created = stack.vacancy(&left.logical_id).is_some();
-            (has_arrived && is_created).then(|| old_id_in_use(&stack.place(&left.logical_id), &to))
+            let is_displaced = stack.is_displaced(&left.logical_id, &left.state);
+            (has_arrived && is_created && !is_displaced)
+                .then(|| old_id_in_use(&stack.place(&left.logical_id), &to))
         };
         stack.record.departures().into_iter().filter_map(refusal).collect()
     }
@@ -475,5 +490,6 @@ fn describe(
         nested: ancestors(to)
             .filter_map(|path| Some((path.to_owned(), target.nested.get(path)?.clone())))
             .collect(),
+        displaces: false,
     }
 }

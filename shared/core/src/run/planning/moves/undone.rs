@@ -34,6 +34,7 @@ pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> 
                 type_name: left.state.resource_type().to_owned(),
                 physical_id: physical_id.to_owned(),
                 nested: IndexMap::new(),
+                displaces: false,
             });
         }
     }

@@ -1,0 +1,226 @@
+//! A rollback gives each logical id the very resource that it had in a release, and deletes only what cdkd has created since.
+//! `docs/history.md` has the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::ownership::Remnant;
+use super::provenance::fingerprint;
+use super::{Operation, Phase, Step, companions};
+use crate::error::{Code, Error};
+use crate::input::options::is_default;
+use crate::provider::{Subject, choose};
+use crate::resource_types::{facts, holds_data, snapshot};
+use crate::revision::log::Moment;
+use crate::state::tree::NESTED;
+use crate::state::{Origin, Record, ResourceState};
+use crate::template::DeletionPolicy;
+
+/// What [`Step::why`] says of a resource that makes room for the one of the release.
+pub(super) const ROLLBACK: &str = "the rollback";
+
+/// The [identities](identity_of) of the resources of a release, by their ids.
+pub type ReleasedResources = BTreeMap<String, String>;
+
+/// Returns what tells a resource from all others of its region, whatever is updated and wherever it moves.
+pub fn identity_of(state: &ResourceState) -> String {
+    match state.origin() {
+        Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
+        _ => fingerprint(state),
+    }
+}
+
+/// Returns those resources of a record that a template has. Nested stacks count only by the resources in them.
+pub fn released_resources(record: &Record, is_wanted: impl Fn(&str) -> bool) -> ReleasedResources {
+    let wanted = record.resources().filter(|(id, state)| is_wanted(id) && state.resource_type() != NESTED);
+    wanted.map(|(id, state)| (id.to_owned(), identity_of(state))).collect()
+}
+
+/// Returns the resources that a stack had when it published its revision, if its record tells.
+pub fn release_of(record: &Record) -> Option<ReleasedResources> {
+    let deploy = record.deploy().unwrap_or_default();
+    if deploy.revision.is_none() || !deploy.resources.is_empty() {
+        let listed = deploy.resources.into_iter();
+        return listed.map(|(id, identity)| Some((id, identity.as_str()?.to_owned()))).collect();
+    }
+    // An earlier release of cdkd has published it. What a failed deploy has replaced since would be waiting for its delete.
+    let is_at_rest = record.pending_states().next().is_none() && !record.has_unfinished_moves();
+    let is_earlier = |id: &str| record.view(id).is_some_and(|state| state.origin().is_none());
+    is_at_rest.then(|| {
+        released_resources(record, |id| is_earlier(id) && !deploy.left_over.iter().any(|left| left == id))
+    })
+}
+
+/// What one stack of a rollback goes back to, besides its revision.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Restoration {
+    pub moment: Moment,
+    pub resources: ReleasedResources,
+    /// By id, the resources of the release that have left the records and stayed in AWS. They have no values.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retained: BTreeMap<String, ResourceState>,
+    /// The identities of the resources without an origin on record that an undone run has created.
+    #[serde(skip_serializing_if = "is_default")]
+    pub created: BTreeSet<String>,
+    /// Whether resources of the rollback may have to move between its stacks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_moves: bool,
+}
+
+/// Where a resource of the release is that its logical id does not have now.
+#[derive(Clone, Copy, Debug)]
+pub enum Earlier<'e> {
+    /// It waits for its delete, under this logical id.
+    Pending(&'e str, &'e ResourceState),
+    Retained(&'e ResourceState),
+}
+
+impl<'e> Earlier<'e> {
+    pub const fn state(self) -> &'e ResourceState {
+        match self {
+            Self::Pending(_, state) | Self::Retained(state) => state,
+        }
+    }
+
+    /// Whether cdkd can take the resource into use again. Snapshots follow their sources, and attachments are written anew.
+    pub fn can_return(self) -> bool {
+        let state = self.state();
+        let type_name = state.resource_type();
+        choose(Subject::Existing(state)).can_import()
+            && snapshot(type_name).is_none()
+            && !facts(type_name).is_attachment
+    }
+}
+
+impl Restoration {
+    /// Whether a resource is the one that a logical id had in the release.
+    pub fn has(&self, id: &str, state: &ResourceState) -> bool {
+        self.resources.get(id).is_some_and(|identity| *identity == identity_of(state))
+    }
+
+    fn has_anywhere(&self, state: &ResourceState) -> bool {
+        let identity = identity_of(state);
+        self.resources.values().any(|released| *released == identity)
+    }
+
+    /// Returns the resource that a logical id had in the release, if it has another one or none now, and that one may still exist.
+    pub fn earlier<'e>(&'e self, id: &str, record: &'e Record) -> Option<Earlier<'e>> {
+        if record.view(id).is_some_and(|state| self.has(id, state)) {
+            return None;
+        }
+        let is_it = |(_, state): &(&str, &ResourceState)| self.has(id, state) && Remnant::of(state).is_none();
+        if let Some((place, state)) = record.pending_states().find(is_it) {
+            return Some(Earlier::Pending(place, state));
+        }
+        let retained = self.retained.get(id)?;
+        let is_back = record.view(id).is_some_and(|state| state.has_same_id(retained));
+        (!is_back).then_some(Earlier::Retained(retained))
+    }
+
+    /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
+    pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
+        let type_name = state.resource_type();
+        if type_name == NESTED || snapshot(type_name).is_some() || is_pending && Remnant::of(state).is_some()
+        {
+            return true;
+        }
+        // Today's value of an import or of an SSM parameter may need another resource than the release had.
+        if self.has_anywhere(state) {
+            return !holds_data(type_name);
+        }
+        match state.origin() {
+            Some(Origin::Create { .. }) => true,
+            Some(Origin::Import { .. }) => false,
+            None => self.created.contains(&identity_of(state)) || is_pending && !holds_data(type_name),
+        }
+    }
+
+    /// Lets the steps leave in AWS what the rollback may not delete. Returns a warning for each resource that certainly stays.
+    pub fn spare(&self, steps: &mut [Step], record: &Record) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
+            let Some(state) = &step.before else { continue };
+            if self.may_delete(state, step.id != step.logical_id) {
+                continue;
+            }
+            if !step.may_replace {
+                warnings.push(self.why_it_stays(&step.logical_id, state));
+            }
+            step.policy = Some(DeletionPolicy::Retain);
+            if step.phase == Phase::CleanUp {
+                step.operation = Operation::Retain;
+            }
+        }
+        if !warnings.is_empty() {
+            companions::spare_what_stays(steps, record);
+        }
+        warnings
+    }
+
+    fn why_it_stays(&self, id: &str, state: &ResourceState) -> String {
+        let why = if self.has_anywhere(state) {
+            "the release had it"
+        } else if state.is_imported() {
+            "it was imported"
+        } else {
+            "the history does not show that an undone run has created it"
+        };
+        format!(
+            "the {} `{}` of `{id}` stays in AWS, because {why}",
+            state.resource_type(),
+            state.physical_id()
+        )
+    }
+
+    /// Returns a warning for each resource with data that stays in the place of the release's own, which is gone.
+    pub(super) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
+        let is_replaced =
+            |id: &str| applies.iter().any(|step| step.id == id && step.operation == Operation::Replace);
+        let is_successor = |(id, state): &(&str, &ResourceState)| {
+            holds_data(state.resource_type()) && self.resources.contains_key(*id) && !self.has(id, state)
+        };
+        let successors = record.resources().filter(is_successor).filter(|(id, _)| !is_replaced(id));
+        let warning = |(id, state): (&str, &ResourceState)| {
+            format!(
+                "`{id}` keeps `{}`, because the resource that it had in the release is gone",
+                state.physical_id()
+            )
+        };
+        successors.map(warning).collect()
+    }
+}
+
+/// Takes the deletes of the resources that return out of a plan. Their steps stay, because a failed rollback undoes the return by them.
+pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
+    for step in deletes.iter_mut().filter(|step| step.id != step.logical_id) {
+        let returns = |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;
+        if applies.iter().any(returns) {
+            step.operation = Operation::Note;
+        }
+    }
+}
+
+/// Returns the error for a resource with data that the release had, and that does not fit what its template says today.
+pub fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
+    let message = format!(
+        "the release had `{}`, but today's value of {} needs another {}",
+        state.physical_id(),
+        because.join(", "),
+        state.resource_type()
+    );
+    Error::new(Code::CannotRollBack, message)
+        .hint("give the import, the output or the SSM parameter its earlier value first, or roll its stack back too")
+}
+
+/// Returns the error for a resource with data that still exists, and that cdkd cannot take into use again.
+pub(super) fn cannot_return(state: &ResourceState) -> Error {
+    let message = format!(
+        "the release had `{}`, which still exists, but cdkd cannot take a {} into use again",
+        state.physical_id(),
+        state.resource_type()
+    );
+    Error::new(Code::CannotRollBack, message)
+        .hint("deploy the earlier app instead, which creates an empty one")
+}

@@ -1,0 +1,194 @@
+//! The log has a [release](crate::run::documents::release) for each run that has set out to change a stack. Unlike the
+//! [histories](super::history) of the stacks, it outlives them.
+//!
+//! One listing returns the log and the histories. A run of an earlier release of cdkd is only in the histories.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::history::{self, EntryKey, Histories, Occasion};
+use crate::name::RecordKey;
+use crate::references::extract::digest;
+
+const DAY: i64 = 24 * 60 * 60 * 1000;
+/// How long a release stays in the log at least, in milliseconds.
+const SHORTEST_STAY: i64 = 90 * DAY;
+/// What follows the name of a run for the release before it.
+pub const BEFORE: &str = "~1";
+
+/// The moment to which stacks go back: just before a run, or just after it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Moment {
+    pub run: String,
+    pub at: i64,
+    pub is_before: bool,
+}
+
+impl Moment {
+    /// Returns the value of `rollbackTo` that names this moment whatever is deployed later.
+    pub fn name(&self) -> String {
+        format!("{}{}", self.run, if self.is_before { BEFORE } else { "" })
+    }
+
+    pub fn is_of(&self, entry: &EntryKey) -> bool {
+        entry.run == self.run && entry.at == self.at
+    }
+}
+
+/// Returns the text that stands for an app in a key. The runs of apps without a name belong to whoever has started them.
+pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
+    digest(&app.map_or_else(|| format!("by {started_by}"), |name| format!("app {name}")).into())
+}
+
+/// What the key of a release says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReleaseKey {
+    /// When the run has locked its stacks, in milliseconds since 1970.
+    pub at: i64,
+    pub occasion: Occasion,
+    /// See [`owner_of`].
+    pub owner: String,
+    pub run: String,
+}
+
+impl ReleaseKey {
+    /// Returns the key in the state bucket.
+    pub fn place(&self, prefix: &str) -> String {
+        let Self { at, occasion, owner, run } = self;
+        format!("{}{at:013}~{occasion}~{owner}~{run}.json", folder(prefix))
+    }
+
+    fn parse(place: &str, prefix: &str) -> Option<Self> {
+        let name = place.strip_prefix(&folder(prefix))?.strip_suffix(".json")?;
+        let [at, occasion, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
+        Some(Self {
+            at: at.parse().ok()?,
+            occasion: occasion.parse().ok()?,
+            owner: owner.to_owned(),
+            run: run.to_owned(),
+        })
+    }
+}
+
+/// No stack can have a name that begins with `_`.
+fn folder(prefix: &str) -> String {
+    format!("{}_log/", listed_folder(prefix))
+}
+
+/// Returns the folder that has the log and all histories.
+pub fn listed_folder(prefix: &str) -> String {
+    format!("cdkd-templates/{prefix}/")
+}
+
+/// A run, as far as the keys of objects tell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedRun {
+    pub name: String,
+    pub at: i64,
+    pub occasion: Occasion,
+    /// See [`owner_of`]. A run that is only in the histories has none.
+    pub owner: Option<String>,
+    /// The key of its release, or else that of one of its entries.
+    pub place: String,
+    /// The stacks in whose histories it is, without those that have only followed.
+    pub changed: BTreeSet<RecordKey>,
+}
+
+impl LoggedRun {
+    /// Whether somebody may want to undo the run. Rollbacks do not count, so one that is repeated changes nothing.
+    pub const fn is_deploy(&self) -> bool {
+        self.occasion.is_deploy()
+    }
+
+    pub fn moment(&self, is_before: bool) -> Moment {
+        Moment { run: self.name.clone(), at: self.at, is_before }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Log {
+    /// The last run comes first.
+    pub runs: Vec<LoggedRun>,
+    pub histories: Histories,
+}
+
+impl Log {
+    /// Reads the keys of the objects in the [`listed_folder`].
+    pub fn of_listing<'p>(places: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
+        let histories = history::of_listing(places.clone(), prefix);
+        let mut runs = BTreeMap::new();
+        for place in places {
+            let Some(ReleaseKey { at, occasion, owner, run }) = ReleaseKey::parse(place, prefix) else {
+                continue;
+            };
+            let logged = LoggedRun {
+                name: run.clone(),
+                at,
+                occasion,
+                owner: Some(owner),
+                place: place.to_owned(),
+                changed: BTreeSet::new(),
+            };
+            runs.insert((at, run), logged);
+        }
+        for (stack, history) in &histories {
+            for entry in history.entries.iter().filter(|entry| entry.occasion != Occasion::Follow) {
+                let of_entry = || LoggedRun {
+                    name: entry.run.clone(),
+                    at: entry.at,
+                    occasion: entry.occasion,
+                    owner: None,
+                    place: entry.place(stack, prefix),
+                    changed: BTreeSet::new(),
+                };
+                runs.entry((entry.at, entry.run.clone()))
+                    .or_insert_with(of_entry)
+                    .changed
+                    .insert(stack.clone());
+            }
+        }
+        Self { runs: runs.into_values().rev().collect(), histories }
+    }
+
+    /// Returns the run that has written an entry, unless that has only made other stacks follow.
+    pub fn run_of(&self, entry: &EntryKey) -> Option<&LoggedRun> {
+        self.runs.iter().find(|run| run.at == entry.at && run.name == entry.run)
+    }
+
+    /// Returns what no rollback can need any more. `is_deployed` says whether a stack has a record.
+    pub fn obsolete(&self, is_deployed: impl Fn(&RecordKey) -> bool, now: i64) -> Obsolete<'_> {
+        // For each owner, the time of its first run to which one of its stacks can still go back.
+        let mut reaches = BTreeMap::new();
+        for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
+            reaches.insert(&run.owner, run.at);
+        }
+        let is_reached = |run: &LoggedRun| reaches.get(&run.owner).is_some_and(|first| *first <= run.at);
+        let has_earlier_runs = |run: &LoggedRun| reaches.get(&None).is_some_and(|first| *first <= run.at);
+        let is_kept =
+            |run: &LoggedRun| is_reached(run) || now - run.at < SHORTEST_STAY && has_earlier_runs(run);
+        let mut obsolete = Obsolete::default();
+        for (stack, history) in self.histories.iter().filter(|(stack, _)| !is_deployed(stack)) {
+            // A first deploy writes its entry before its record.
+            let is_in_use = |last: &EntryKey| now - last.at < DAY || self.run_of(last).is_some_and(is_kept);
+            if !history.entries.last().is_some_and(is_in_use) {
+                obsolete.histories.push(stack);
+            }
+        }
+        for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
+            if now - run.at >= SHORTEST_STAY && !is_reached(run) {
+                obsolete.releases.push(&run.place);
+            }
+        }
+        obsolete
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Obsolete<'l> {
+    /// The stacks that are gone, and whose histories and revisions may go too.
+    pub histories: Vec<&'l RecordKey>,
+    /// The keys of releases.
+    pub releases: Vec<&'l str>,
+}

@@ -1,0 +1,171 @@
+//! A release in the [log](crate::revision::log): which stacks a run had, and what it was about to do with each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::config::StackOfLevel;
+use super::history::{Entry, StoredEntry};
+use crate::assembly::input::Claims;
+use crate::error::Result;
+use crate::format::{self, Format};
+use crate::input::options::is_default;
+use crate::name::RecordKey;
+use crate::revision::log::{LoggedRun, Moment, ReleaseKey, owner_of};
+use crate::run::plan::{Deployment, RunPlan, StackReason};
+use crate::run::queue::order::id;
+
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Release {
+    pub claims: Claims,
+    /// The name of the app whose stacks the input has chosen.
+    pub app: Option<String>,
+    /// The stacks in their order, without followers.
+    pub stacks: Vec<ReleasedStack>,
+    /// If the run is a rollback, the moment to which it goes back. It undoes the later runs.
+    pub returns_to: Option<Moment>,
+}
+
+impl Format for Release {
+    const VERSION: u64 = 1;
+}
+
+#[serde_with::apply(
+    bool => #[serde(default, skip_serializing_if = "is_default")],
+    Option => #[serde(default, skip_serializing_if = "is_default")],
+    String => #[serde(default, skip_serializing_if = "is_default")],
+)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
+pub struct ReleasedStack {
+    #[serde(flatten)]
+    pub place: StackOfLevel,
+    /// The app that owns the stack.
+    pub app: Option<String>,
+    pub stage: String,
+    /// Whether the stack is in the run only because another one needs it.
+    pub is_dependency: bool,
+    /// Whether the run creates the stack.
+    pub is_new: bool,
+    /// Whether the run prunes the stack, or moves all of its resources away.
+    pub leaves: bool,
+    /// Whether the plan of the run has any change for the stack.
+    pub changes: bool,
+}
+
+impl ReleasedStack {
+    pub fn key(&self) -> RecordKey {
+        self.place.key()
+    }
+}
+
+impl Release {
+    /// Returns the release of a run, unless its plan changes nothing.
+    ///
+    /// # Errors
+    /// Returns the errors of [`StoredEntry::of`].
+    pub fn of(plan: &RunPlan<'_>) -> Result<Option<(ReleaseKey, Self)>> {
+        let task = plan.config.deploy()?;
+        let places: BTreeMap<RecordKey, &StackOfLevel> =
+            plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
+        let mut release = Self { claims: task.claims.clone(), ..Self::default() };
+        let mut at = None;
+        for Deployment { stack, planned } in plan.deployments() {
+            let config = &stack.stack.inputs.config;
+            let Some(place) = places.get(stack.key()).filter(|_| config.reason != StackReason::Follower)
+            else {
+                continue;
+            };
+            let changes = StoredEntry::is_needed(stack, &planned.plan)?;
+            if changes {
+                at = Some(stack.begun_at);
+            }
+            let app = config.app.as_ref().map(|app| app.name.clone());
+            if config.reason != StackReason::Dependency && release.app.is_none() {
+                release.app.clone_from(&app);
+            }
+            if let Some(restoration) = &config.restoration {
+                release.returns_to = Some(restoration.moment.clone());
+            }
+            release.stacks.push(ReleasedStack {
+                place: (*place).clone(),
+                app,
+                stage: config.stage.clone(),
+                is_dependency: config.reason == StackReason::Dependency,
+                is_new: stack.record.is_new() && config.adopted.is_none(),
+                leaves: config.reason.leaves(),
+                changes,
+            });
+        }
+        let owner = owner_of(release.app.as_deref(), &release.claims.started_by);
+        let run = plan.config.run.name.clone();
+        Ok(at.map(|at| (ReleaseKey { at, occasion: task.occasion, owner, run }, release)))
+    }
+
+    /// Parses the object at the [place](LoggedRun::place) of a run.
+    ///
+    /// # Errors
+    /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this release of cdkd cannot read.
+    pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
+        let read = match run.owner {
+            Some(_) => format::read(body),
+            None => format::read(body).map(|entry| Self::of_entry(run, entry)),
+        };
+        read.map_err(|why| why.into_error(&format!("`{}`", run.place), "go back to another release"))
+    }
+
+    /// Puts the release of a run together that is only in the histories.
+    fn of_entry(run: &LoggedRun, entry: Entry) -> Self {
+        let listed: BTreeSet<RecordKey> = entry.keys().collect();
+        let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
+        let stack = |place: StackOfLevel| ReleasedStack {
+            changes: run.changed.contains(&place.key()),
+            place,
+            app: entry.app.clone(),
+            stage: entry.stage.clone(),
+            is_dependency: false,
+            is_new: false,
+            leaves: false,
+        };
+        let stacks = entry.stacks.iter().cloned().chain(unlisted).map(stack).collect();
+        Self { claims: entry.claims, app: entry.app, stacks, returns_to: None }
+    }
+
+    pub fn stack(&self, key: &RecordKey) -> Option<&ReleasedStack> {
+        self.stacks.iter().find(|stack| stack.key() == *key)
+    }
+
+    /// Returns the stacks of the app itself.
+    pub fn chosen(&self) -> impl Iterator<Item = &ReleasedStack> {
+        self.stacks.iter().filter(|stack| !stack.is_dependency)
+    }
+
+    /// Returns the stacks for which one of the run has waited directly. One that leaves waits for all others, whatever it needs.
+    pub fn needs_of(&self, key: &RecordKey) -> Vec<RecordKey> {
+        let Some(stack) = self.stack(key).filter(|stack| !stack.leaves) else { return Vec::new() };
+        self.stacks
+            .iter()
+            .map(ReleasedStack::key)
+            .filter(|other| stack.place.needs.contains(&id(other)))
+            .collect()
+    }
+
+    /// Returns for each stack all stacks that it has waited for.
+    pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
+        let keys: BTreeMap<String, RecordKey> =
+            self.stacks.iter().map(|stack| (id(&stack.key()), stack.key())).collect();
+        let mut order = BTreeMap::<RecordKey, BTreeSet<RecordKey>>::new();
+        for stack in self.stacks.iter().filter(|stack| !stack.leaves) {
+            let direct = stack.place.needs.iter().filter_map(|need| keys.get(need));
+            let all = direct
+                .flat_map(|need| order.get(need).into_iter().flatten().chain([need]))
+                .cloned()
+                .collect();
+            order.insert(stack.key(), all);
+        }
+        order
+    }
+}

@@ -1,0 +1,119 @@
+//! Refuses what would take a stack from its app, a resource from CloudFormation, or data from its protection.
+
+use super::{Action, RunPlan, StackPlan, StackReason, Surroundings};
+use crate::error::{Code, Error};
+use crate::name::RecordKey;
+use crate::plan::losses::loses_data;
+use crate::plan::{Operation, Recorded, Step};
+use crate::resource_types::holds_data;
+use crate::state::ResourceState;
+use crate::state::tree::NESTED;
+use crate::template::Resources as _;
+
+/// For how many resources of a stack CloudFormation is asked whether it has them.
+const SAMPLED: usize = 10;
+
+/// A resource that a plan deletes, as CloudFormation would know it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DoomedResource {
+    pub type_name: String,
+    pub physical_id: String,
+}
+
+impl StackPlan {
+    /// Returns some of the resources that the plan deletes, if it removes the stack or loses data. Those with data come first.
+    pub(super) fn doomed(&self) -> Vec<DoomedResource> {
+        let deletes = |step: &&Step| {
+            matches!(step.operation, Operation::Delete | Operation::Replace)
+                && !step.retains()
+                && step.type_name != NESTED
+        };
+        let mut steps: Vec<&Step> =
+            self.plan().steps().filter(deletes).filter(|step| step.id == step.logical_id).collect();
+        if !self.reason().leaves() && !steps.iter().any(|step| loses_data(step)) {
+            return Vec::new();
+        }
+        steps.sort_by_key(|step| !loses_data(step));
+        let doomed = |step: &Step| {
+            let physical_id = Recorded(self.record()).reference(&step.logical_id).as_plain()?.to_owned();
+            Some(DoomedResource { type_name: step.type_name.clone(), physical_id })
+        };
+        steps.into_iter().filter_map(doomed).take(SAMPLED).collect()
+    }
+}
+
+impl RunPlan<'_> {
+    pub(super) fn refusals_of_owners(&self, around: &Surroundings<'_>) -> Vec<Error> {
+        let mut errors: Vec<Error> =
+            around.in_cloudformation.iter().map(|(key, it)| of_cloudformation(key, it)).collect();
+        errors.extend(self.stacks.iter().filter_map(new_owner_of_dependency));
+        if self.config.action() == Action::Expire {
+            errors.extend(self.stacks.iter().flat_map(imported_resources));
+        }
+        errors.extend(self.lost_protections());
+        errors
+    }
+
+    /// Refuses to move a resource with data out of the reach of the rule that its loss has to be named, unless the input names it.
+    fn lost_protections(&self) -> Vec<Error> {
+        let mut errors = Vec::new();
+        for moved in self.moves.decided.iter().filter(|moved| holds_data(&moved.type_name)) {
+            let [from, to] = [&moved.from, &moved.to]
+                .map(|place| RecordKey::new(place.stack.clone(), moved.region.clone()));
+            let is_exposed = self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
+            // A destroy and the rollback after an alarm only take moves back.
+            let is_exempt = self.config.deploy().is_err() || self.guards.is_after_alarm;
+            if !is_exposed || is_exempt || self.guards.data.allowed.contains(&moved.from.to_string()) {
+                continue;
+            }
+            let message = format!(
+                "`{}` would lose its protection by the move to `{}`, because `NamedDataLossStacks` does not cover {to}",
+                moved.from, moved.to
+            );
+            let hint = format!(
+                "ask an administrator to add `{}` to that parameter, or accept it with `--allow-data-loss {}`",
+                to.stack, moved.from
+            );
+            errors.push(
+                Error::new(Code::DataLossRefused, message)
+                    .hint(hint)
+                    .detail("logicalId", moved.from.logical_id.as_str()),
+            );
+        }
+        errors
+    }
+}
+
+fn of_cloudformation(key: &RecordKey, resource: &DoomedResource) -> Error {
+    let name = &key.stack;
+    let message =
+        format!("{key} cannot delete `{}`, because CloudFormation has it too", resource.physical_id);
+    let hint =
+        format!("finish what was interrupted: run `cdkdctl release {name}` or `cdkdctl adopt {name}` again");
+    Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
+}
+
+/// Refuses to give a mere dependency the owner back that it had before it was locked.
+fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
+    let config =
+        &stack.deployment().filter(|_| stack.reason() == StackReason::Dependency)?.stack.stack.inputs.config;
+    let owner = stack.record().deploy().filter(|deploy| deploy.deployed)?.app.map(|app| app.name);
+    (owner != config.app.as_ref().map(|app| app.name.clone())).then(|| {
+        let message = format!("another app has deployed {} since this run has read its record", stack.key());
+        Error::new(Code::PlanOutdated, message).hint("start the run again")
+    })
+}
+
+/// Refuses to let resources expire that were not created to.
+fn imported_resources(stack: &StackPlan) -> Vec<Error> {
+    let is_imported = |step: &&Step| {
+        step.operation == Operation::Delete && step.before.as_ref().is_some_and(ResourceState::is_imported)
+    };
+    let refusal = |step: &Step| {
+        let message =
+            format!("{} does not expire, because `{}` was imported into it", stack.key(), step.logical_id);
+        Error::new(Code::DataLossRefused, message)
+            .hint("destroy the stack yourself, or end the expiry with `--expire-in never`")
+    };
+    stack.plan().steps().filter(is_imported).map(refusal).collect()
+}

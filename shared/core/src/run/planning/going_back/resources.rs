@@ -1,0 +1,336 @@
+//! Decides which resources the stacks of a rollback [go back to](crate::plan::restoration).
+//!
+//! The first entry that is undone lists them. For an entry of an earlier release of cdkd, they follow from the changes that the undone
+//! runs have planned, as far as these leave no doubt.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+
+use super::{Returning, refusal};
+use crate::error::{Error, Result};
+use crate::name::{RecordKey, Region, StackName};
+use crate::plan::restoration::{ReleasedResources, Restoration, identity_of, release_of};
+use crate::plan::{Operation, replacement_policy};
+use crate::resource_types::{facts, holds_data};
+use crate::revision::log::{Log, Moment};
+use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
+use crate::state::tree::{NESTED, parts};
+use crate::state::{Origin, ResourceLocation, ResourceState};
+
+/// The physical ids that the input gives for resources, by their stacks and ids.
+pub type Given = BTreeMap<RecordKey, IndexMap<String, String>>;
+
+/// Returns the restoration of each stack.
+///
+/// # Errors
+/// Returns `CannotRollBack` for each resource whose move the rollback would undo only in one of its two stacks, and for each that it
+/// would replace by an empty one although an earlier one may still exist.
+pub fn restorations(
+    stacks: &BTreeMap<RecordKey, Returning>,
+    moment: &Moment,
+    log: &Log,
+    given: &Given,
+) -> Result<BTreeMap<RecordKey, Restoration>> {
+    let mut restorations = BTreeMap::new();
+    let mut errors = Vec::new();
+    for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
+        let here = stacks.iter().filter(|(key, _)| key.region == *region);
+        let past = Past::of(region, here.clone().map(|(key, stack)| (&key.stack, stack)).collect());
+        let has_moves = past.has_moves();
+        for (key, stack) in here {
+            let resources = past.resources(&key.stack, stack);
+            let mut restoration = Restoration {
+                moment: moment.clone(),
+                retained: past.retained(&key.stack, &resources),
+                created: past.created(&key.stack),
+                has_moves,
+                resources,
+            };
+            take_given(&mut restoration, stack, given.get(key), &moment.run);
+            errors.extend(past.refusals_of_departures(&key.stack, &restoration, log));
+            errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &restoration));
+            restorations.insert(key.clone(), restoration);
+        }
+        errors.extend(past.refusals_of_arrivals());
+    }
+    Error::all(errors).map(|()| restorations)
+}
+
+/// Lets the resources that the input names take the places of the release's own.
+fn take_given(
+    restoration: &mut Restoration,
+    stack: &Returning,
+    given: Option<&IndexMap<String, String>>,
+    run: &str,
+) {
+    for (id, physical_id) in given.into_iter().flatten() {
+        let Some(type_name) = stack.earlier_type(id) else { continue };
+        let mut state = ResourceState::new(type_name, physical_id);
+        state.set_origin(Some(Origin::Import { run: run.to_owned() }));
+        restoration.resources.insert(id.clone(), identity_of(&state));
+        restoration.retained.insert(id.clone(), state);
+    }
+}
+
+impl Returning {
+    /// Returns the type that a resource has in the earlier revision.
+    pub fn earlier_type(&self, id: &str) -> Option<&str> {
+        let (path, logical_id) = parts(id);
+        self.revision.as_ref()?.templates.get(path)?["Resources"][logical_id]["Type"].as_str()
+    }
+
+    /// Returns the resources of the release, if the history or the record lists them.
+    fn listed(&self) -> Option<ReleasedResources> {
+        match self.undone.first() {
+            _ if self.revision.is_none() => Some(ReleasedResources::new()),
+            Some((_, first)) => first.found.clone(),
+            None => release_of(&self.record),
+        }
+    }
+}
+
+/// How the resource at a place has come there.
+#[derive(Clone, Debug)]
+struct Way {
+    /// The place that its logical id had before the undone runs.
+    first: ResourceLocation,
+    /// The last step of an undone run that has given it a resource.
+    last_step: Option<Operation>,
+}
+
+/// What the undone runs have planned in the stacks of one region.
+struct Past<'p> {
+    region: &'p Region,
+    stacks: BTreeMap<&'p StackName, &'p Returning>,
+    /// The entries in the order of their runs.
+    entries: Vec<(&'p StackName, &'p StoredEntry)>,
+    /// The places with which a run has done anything, each with its way.
+    ways: Vec<(ResourceLocation, Way)>,
+    /// The resources that were to stay in AWS, by the first places of their logical ids.
+    left: Vec<(ResourceLocation, &'p Change)>,
+    /// The identities of all resources that the stacks own.
+    owned: BTreeSet<String>,
+}
+
+fn place(stack: &StackName, id: &str) -> ResourceLocation {
+    ResourceLocation { stack: stack.clone(), logical_id: id.to_owned() }
+}
+
+impl<'p> Past<'p> {
+    fn of(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p Returning>) -> Self {
+        let mut entries = Vec::new();
+        let mut owned = BTreeSet::new();
+        for (name, stack) in &stacks {
+            entries.extend(stack.undone.iter().map(|(key, entry)| (key.at, *name, entry)));
+            let states = stack.record.resources().chain(stack.record.pending_states());
+            owned.extend(
+                states
+                    .filter(|(_, state)| state.destination().is_none())
+                    .map(|(_, state)| identity_of(state)),
+            );
+        }
+        entries.sort_by_key(|(at, ..)| *at);
+        let entries = entries.into_iter().map(|(_, name, entry)| (name, entry)).collect();
+        let mut past = Self { region, stacks, entries, ways: Vec::new(), left: Vec::new(), owned };
+        for (name, stored) in past.entries.clone() {
+            past.follow(name, stored);
+        }
+        past
+    }
+
+    fn way(&self, now: &ResourceLocation) -> Way {
+        let found = self.ways.iter().find(|(place, _)| place == now);
+        found.map_or_else(|| Way { first: now.clone(), last_step: None }, |(_, way)| way.clone())
+    }
+
+    fn set_way(&mut self, now: ResourceLocation, way: Way) {
+        self.ways.retain(|(place, _)| *place != now);
+        self.ways.push((now, way));
+    }
+
+    fn follow(&mut self, stack: &StackName, stored: &'p StoredEntry) {
+        for Moved { from, to } in &stored.entry.moves {
+            // Each run lists a move until one has succeeded.
+            let has_left = self.ways.iter().all(|(place, _)| place != from)
+                && self.ways.iter().any(|(_, way)| way.first == *from);
+            if !has_left {
+                let way = self.way(from);
+                self.ways.retain(|(place, _)| place != from);
+                self.set_way(to.clone(), way);
+            }
+        }
+        for change in &stored.entry.changes {
+            let now = place(stack, &change.logical_id);
+            let way = self.way(&now);
+            if change.retained.is_some() && way.last_step.is_none() {
+                self.left.push((way.first.clone(), change));
+            }
+            if matches!(change.operation, Operation::Create | Operation::Replace | Operation::Adopt) {
+                self.set_way(now, Way { last_step: Some(change.operation), ..way });
+            }
+        }
+    }
+
+    fn has_moves(&self) -> bool {
+        // A resource with a fixed name may have been deleted in one stack, and created in another. Only a move can free its name.
+        let mut homes = BTreeMap::new();
+        for (name, stack) in &self.stacks {
+            homes.extend(stack.listed().into_iter().flatten().map(|(_, identity)| (identity, *name)));
+        }
+        let is_elsewhere = |(now, state, _): (ResourceLocation, &ResourceState, Way)| {
+            homes.get(&identity_of(state)).is_some_and(|home| **home != now.stack)
+        };
+        self.current().any(is_elsewhere)
+            || self.entries.iter().any(|(_, stored)| !stored.entry.moves.is_empty())
+            || self.stacks.values().any(|stack| stack.record.has_unfinished_moves())
+    }
+
+    /// Returns the resources on record, each with its place and its way.
+    fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Way)> {
+        let of = |(name, stack): (&&'p StackName, &&'p Returning)| {
+            let states = stack.record.resources().filter(|(_, state)| state.resource_type() != NESTED);
+            states.map(|(id, state)| (place(name, id), state, self.way(&place(name, id)))).collect::<Vec<_>>()
+        };
+        self.stacks.iter().flat_map(of)
+    }
+
+    /// Returns the resources that a stack had in the release.
+    fn resources(&self, name: &StackName, stack: &Returning) -> ReleasedResources {
+        if let Some(listed) = stack.listed() {
+            return listed;
+        }
+        let mut resources = ReleasedResources::new();
+        for (_, state, way) in
+            self.current().filter(|(_, _, way)| way.first.stack == *name && way.last_step.is_none())
+        {
+            if stack.earlier_type(&way.first.logical_id) == Some(state.resource_type()) {
+                resources.insert(way.first.logical_id, identity_of(state));
+            }
+        }
+        resources
+    }
+
+    /// Returns the last thing that a run has planned for a resource which leaves a stack. What became of it in its new stack counts
+    /// more than its move.
+    fn removal(&self, identity: &str) -> Option<&'p Removal> {
+        let all = || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
+        all().find(|removal| !matches!(removal, Removal::Moved(to) if self.stacks.contains_key(&to.stack)))
+    }
+
+    /// Returns the resources of the release that have left the records and stayed in AWS, by their ids.
+    fn retained(&self, name: &StackName, resources: &ReleasedResources) -> BTreeMap<String, ResourceState> {
+        let mut retained = BTreeMap::new();
+        for (id, identity) in resources.iter().filter(|(_, identity)| !self.owned.contains(*identity)) {
+            if let Some(Removal::Retained(state)) = self.removal(identity) {
+                retained.insert(id.clone(), (**state).clone());
+            }
+        }
+        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
+            return retained;
+        };
+        for (first, change) in self.left.iter().filter(|(first, _)| first.stack == *name) {
+            let id = &first.logical_id;
+            let is_missing = stack.earlier_type(id) == Some(&change.type_name) && !resources.contains_key(id);
+            if let Some(physical_id) = change.retained.as_ref().filter(|_| is_missing) {
+                retained
+                    .entry(id.clone())
+                    .or_insert_with(|| ResourceState::new(&change.type_name, physical_id));
+            }
+        }
+        retained
+    }
+
+    /// Returns the identities of the resources of a stack that an undone run has created, and whose states do not say so.
+    fn created(&self, name: &StackName) -> BTreeSet<String> {
+        let is_created = |way: &Way| matches!(way.last_step, Some(Operation::Create | Operation::Replace));
+        let unknown = self.current().filter(|(now, state, _)| now.stack == *name && state.origin().is_none());
+        unknown.filter(|(.., way)| is_created(way)).map(|(_, state, _)| identity_of(state)).collect()
+    }
+
+    /// Refuses to create a twin of each resource of the release that has moved to a stack outside of the rollback.
+    fn refusals_of_departures(&self, name: &StackName, restoration: &Restoration, log: &Log) -> Vec<Error> {
+        let mut errors = Vec::new();
+        for (id, identity) in
+            restoration.resources.iter().filter(|(_, identity)| !self.owned.contains(*identity))
+        {
+            let Some(Removal::Moved(to)) = self.removal(identity) else { continue };
+            let is_attachment = |stack: &&Returning| {
+                stack.earlier_type(id).is_some_and(|type_name| facts(type_name).is_attachment)
+            };
+            let still_exists =
+                log.histories.contains_key(&RecordKey::new(to.stack.clone(), self.region.clone()));
+            if still_exists
+                && !restoration.retained.contains_key(id)
+                && !self.stacks.get(name).is_some_and(is_attachment)
+            {
+                let message = format!(
+                    "`{}` has moved to `{to}`, and that stack is not part of the rollback",
+                    place(name, id)
+                );
+                errors.push(
+                    refusal(message)
+                        .hint(format!("name both stacks: `cdkdctl rollback {name} {}`", to.stack)),
+                );
+            }
+        }
+        errors
+    }
+
+    /// Refuses to remove each resource that has come from a stack outside of the rollback.
+    fn refusals_of_arrivals(&self) -> Vec<Error> {
+        let mut errors = Vec::new();
+        for (now, state, way) in
+            self.current().filter(|(.., way)| !self.stacks.contains_key(&way.first.stack))
+        {
+            let has_place =
+                |stack: &&Returning| stack.earlier_type(&now.logical_id) == Some(state.resource_type());
+            let is_listed = |stack: &Returning| {
+                stack.listed().is_some_and(|listed| listed.values().any(|it| *it == identity_of(state)))
+            };
+            let stays = self.stacks.values().copied().any(is_listed)
+                || self
+                    .stacks
+                    .get(&now.stack)
+                    .is_some_and(|stack| stack.listed().is_none() && has_place(stack));
+            if !stays {
+                let message = format!(
+                    "`{now}` has come from `{}`, and that stack is not part of the rollback",
+                    way.first
+                );
+                errors.push(refusal(message).hint(
+                    "name that stack too; if it no longer exists, deploy the earlier app with `--moves`",
+                ));
+            }
+        }
+        errors
+    }
+
+    /// Refuses to replace a resource with data whose predecessor was retained, if the history does not say which one that is.
+    fn refusals_of_unknown_predecessors(&self, name: &StackName, restoration: &Restoration) -> Vec<Error> {
+        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
+            return Vec::new();
+        };
+        let mut errors = Vec::new();
+        for (_, state, way) in self.current().filter(|(.., way)| way.first.stack == *name) {
+            let id = &way.first.logical_id;
+            let type_name = state.resource_type();
+            let was_retained = way.last_step == Some(Operation::Replace)
+                && holds_data(type_name)
+                && replacement_policy(None, state, type_name).retains();
+            let is_known = restoration.retained.contains_key(id)
+                || stack.record.pending_states().any(|(other, _)| other == id);
+            if was_retained && !is_known && stack.earlier_type(id) == Some(type_name) {
+                let message = format!(
+                    "`{}` was replaced and the earlier {type_name} was retained, but the history of that time does not name it",
+                    way.first
+                );
+                let hint = format!(
+                    "give its id with `--adopt {name}:{id}=ID`; the id of the present one keeps that"
+                );
+                errors.push(refusal(message).hint(hint));
+            }
+        }
+        errors
+    }
+}

@@ -1,0 +1,90 @@
+//! A [rollback](crate::plan::restoration) moves each resource back to the place that it had in the release.
+
+use super::{Move, Mover, MovingStack, describe};
+use crate::error::{Code, Error};
+use crate::plan::restoration::identity_of;
+use crate::resource_types::holds_data;
+use crate::state::{ResourceLocation, ResourceState};
+
+impl MovingStack {
+    /// Whether the stack goes back to a release in which a logical id did not have this resource.
+    pub(super) fn is_displaced(&self, id: &str, state: &ResourceState) -> bool {
+        self.released.as_ref().is_some_and(|released| released.get(id) != Some(&identity_of(state)))
+    }
+}
+
+/// A resource that is not where the release had it.
+struct Misplaced<'m> {
+    stack: &'m MovingStack,
+    id: &'m str,
+    state: &'m ResourceState,
+    identity: String,
+    is_pending: bool,
+}
+
+impl Mover {
+    pub(super) fn move_back(&mut self) {
+        let mut misplaced = self.misplaced();
+        let mut moves = Vec::new();
+        let mut errors = Vec::new();
+        for target in &self.stacks {
+            for (id, identity) in target.released.iter().flatten() {
+                let current = target.record.view(id);
+                if current.is_some_and(|state| identity_of(state) == *identity) {
+                    continue;
+                }
+                let is_it = |found: &Misplaced<'_>| {
+                    found.identity == *identity
+                        && found.stack.key.region == target.key.region
+                        && target.wanted.get(id).is_some_and(|wanted| wanted == found.state.resource_type())
+                };
+                let Some(found) = misplaced.iter().position(is_it).map(|at| misplaced.remove(at)) else {
+                    continue;
+                };
+                // The step of the logical id takes what waits in its own stack.
+                if found.is_pending && found.stack.key == target.key {
+                    continue;
+                }
+                match self.obstacle_to_return(&found, target) {
+                    None => {
+                        let back = describe((found.stack, found.id), (target, id), found.state);
+                        moves.push(Move { displaces: current.is_some(), ..back });
+                    }
+                    Some(why) if holds_data(found.state.resource_type()) => {
+                        errors.push(cannot_move_back(&found.stack.place(found.id), &target.place(id), &why));
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        self.unrestored = errors;
+        self.make(moves);
+    }
+
+    /// Returns the resources that the stacks of a rollback own, and that are not in their places. Those in use come first.
+    fn misplaced(&self) -> Vec<Misplaced<'_>> {
+        let mut found = Vec::new();
+        for stack in &self.stacks {
+            let live = stack.record.resources().filter(|(id, state)| stack.is_displaced(id, state));
+            let pending = stack.record.pending_states().filter(|(_, state)| state.destination().is_none());
+            let pending = pending.filter(|_| stack.released.is_some());
+            for (is_pending, (id, state)) in live.map(|it| (false, it)).chain(pending.map(|it| (true, it))) {
+                found.push(Misplaced { stack, id, state, identity: identity_of(state), is_pending });
+            }
+        }
+        found.sort_by_key(|resource| resource.is_pending);
+        found
+    }
+
+    fn obstacle_to_return(&self, found: &Misplaced<'_>, target: &MovingStack) -> Option<String> {
+        if found.is_pending {
+            return Some("it waits for its delete there".to_owned());
+        }
+        self.obstacle((found.stack, found.id), found.state, target)
+    }
+}
+
+fn cannot_move_back(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
+    Error::new(Code::CannotRollBack, format!("`{from}` cannot move back to `{to}`, because {why}"))
+        .hint("go back to a later release first; `cdkdctl history` lists them")
+}
