@@ -248,11 +248,24 @@ impl World {
     /// Checks that the state bucket has nothing of a stack but old versions of its record and template.
     #[track_caller]
     pub fn check_not_on_record(&self, stack: &str) {
+        self.check_nothing_is_left_but(stack, &[]);
+    }
+
+    /// Checks the same of a stack that a deploy has removed. Its history and its revisions stay, so that it can come back.
+    #[track_caller]
+    pub fn check_removed(&self, stack: &str) {
+        self.check_nothing_is_left_but(stack, &["/history/", "/revisions/"]);
+    }
+
+    #[track_caller]
+    fn check_nothing_is_left_but(&self, stack: &str, folders: &[&str]) {
         self.check_put_down(stack);
         assert_eq!(self.aws.record(stack).unwrap(), None);
         let (api, bucket) = (self.aws.api(), self.aws.state_bucket());
         for prefix in [format!("cdkd/{stack}/"), format!("cdkd-templates/cdkd/{stack}/")] {
-            assert_eq!(api.list_objects(bucket, &prefix).unwrap(), [""; 0], "{stack}");
+            let mut left = api.list_objects(bucket, &prefix).unwrap();
+            left.retain(|key| !folders.iter().any(|folder| key.contains(folder)));
+            assert_eq!(left, [""; 0], "{stack}");
         }
     }
 

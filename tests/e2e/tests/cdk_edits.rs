@@ -169,7 +169,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
                 && serves(&world, new, "a")
                 && answer(&world, new) == 1
         );
-        world.check_not_on_record(old);
+        world.check_removed(old);
         world.check_as_deployed(&[new, "RenamedReader"]);
         cdkdctl(&world, &format!("plan renamed-stack/{step} --moves {file} --fail")).shows("done already");
     };

@@ -72,7 +72,10 @@ fn a_release_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
         .refused("CannotRollBack");
 
     world.destroy_all(&["BackA", "BackB"]);
-    assert_eq!(api.list_versions(world.aws.state_bucket(), "cdkd-templates/cdkd/Back").unwrap().len(), 0);
+    let left = |stack: &str| {
+        api.list_versions(world.aws.state_bucket(), &format!("cdkd-templates/cdkd/{stack}/")).unwrap().len()
+    };
+    assert_eq!(["BackA", "BackB"].map(left), [0, 0]);
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn only_the_stacks_of_the_named_app_are_pruned_and_only_after_an_approval() {
         ["PruneGoes", "PruneProtected", "PruneStays", "PruneOfOthers"].map(|it| world.queues(it)),
         [0, 0, 1, 1]
     );
-    world.check_not_on_record("PruneUser");
+    world.check_removed("PruneUser");
 }
 
 #[test]

@@ -275,3 +275,23 @@ fn a_release_that_was_interrupted_goes_on_and_takes_producers_first() {
     let (succeeded, said) = release(&world, &["ReleaseNothing", "--yes"]);
     assert!(!succeeded && said.contains("StackNotFound"), "{said}");
 }
+
+#[test]
+fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() {
+    let world = world();
+    let stays = || App::from(producer("HalfReleasedStays", &[]));
+    world
+        .deploy_with(stays().stack(producer("HalfReleased", &[])), json!({ "appName": "half-released" }))
+        .output();
+    interrupt(&world, Rule::on("states", "StartExecution"), &["HalfReleased", "--yes"]);
+
+    let prune = || world.deploy_with(stays(), json!({ "appName": "half-released", "prune": true }));
+    prune().refused("DeployedByCloudFormation");
+    world.try_destroy(&["HalfReleased"]).refused("DeployedByCloudFormation");
+    world
+        .try_deploy(Stack::with("HalfReleased", &json!({ "P": setting(&json!("x")) })))
+        .refused("DeployedByCloudFormation");
+    let (succeeded, said) = release(&world, &["HalfReleased", "--yes"]);
+    assert!(succeeded, "{said}");
+    assert_eq!((prune().word(), world.queues("HalfReleased")), ("unchanged".to_owned(), 1));
+}

@@ -44,7 +44,7 @@ fn t16_a_stack_that_has_become_empty_goes_if_its_resources_move() {
     world.deploy_with(app(json!({ "Jobs": queue() })), auto()).output();
     check();
     assert_eq!(world.queues("EmptiedNew"), 0);
-    world.check_not_on_record("EmptiedOld");
+    world.check_removed("EmptiedOld");
 }
 
 #[test]

@@ -63,7 +63,9 @@ impl Deployer {
             arguments.extend(["--moves", MAPPING].map(str::to_owned));
         }
         if additions.goes_back && way == Way::Terminal {
-            arguments = ["rollback".to_owned()].into_iter().chain(additions.arguments.clone()).collect();
+            // A rollback removes the stacks that did not exist then by itself.
+            let others = additions.arguments.iter().filter(|argument| *argument != "--prune").cloned();
+            arguments = ["rollback".to_owned()].into_iter().chain(others).collect();
         }
         // For other arguments, `watch` has to be started again.
         let running = self.watching.take().filter(|(_, running)| *running == arguments);

@@ -10,6 +10,7 @@ const COMMITS: &[&str] = &[
     "rename-data-stack@Dev",
     "share-policy@Dev,add-sam-function@Dev,add-linked-stacks@Dev",
     "replace-read-table,remove-linked-stacks@Dev",
+    "go-back",
     "replace-read-table-alone@Dev",
     "new-code,rename-table@Dev,new-sam-code@Dev",
     "go-back",

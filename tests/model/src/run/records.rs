@@ -481,6 +481,7 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         repoints: false,
         may_replace: false,
         refuses_replacement: false,
+        restores: None,
         provider: None,
         exports: Vec::new(),
         is_exposed: false,

@@ -1,0 +1,192 @@
+//! A rollback returns the same resources with their data, and deletes only what the undone runs have created.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, QUEUE, Stack, World, setting, world};
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+use crate::command::run;
+use crate::lifecycle::resources::table;
+
+pub fn queue() -> Value {
+    json!({ "Type": QUEUE })
+}
+
+fn retained(mut resource: Value) -> Value {
+    resource["DeletionPolicy"] = json!("Retain");
+    resource["UpdateReplacePolicy"] = json!("Retain");
+    resource
+}
+
+/// Returns a stack with these resources, and with a parameter that has a value.
+pub fn stack(name: &str, value: &Value, resources: &Value) -> Stack {
+    let mut resources = resources.clone();
+    resources["P"] = setting(value);
+    Stack::with(name, &resources)
+}
+
+/// Puts a message into a queue of a stack, and returns the URL of the queue.
+pub fn mark(world: &World, stack: &str, id: &str) -> String {
+    let url = world.physical_id(stack, id);
+    world
+        .aws
+        .api()
+        .json(Json::Sqs, "SendMessage", &json!({ "QueueUrl": url, "MessageBody": "marker" }))
+        .unwrap();
+    url
+}
+
+/// Whether a logical id has the queue with this URL, and that still has its message.
+pub fn has_marker(world: &World, stack: &str, id: &str, url: &str) -> bool {
+    world.physical_id(stack, id) == url && world.aws.api().receive_messages(url).unwrap() == ["marker"]
+}
+
+#[test]
+fn a_retained_table_returns_after_it_has_got_a_new_key() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |key: &str| {
+        stack("RestoredKey", &json!({ "Ref": "Orders" }), &json!({ "Orders": retained(table(key)) }))
+    };
+    world.deploy(app("one"));
+    let first = world.physical_id("RestoredKey", "Orders");
+    let replaced = world.deploy(app("two"));
+    let second = world.physical_id("RestoredKey", "Orders");
+
+    run(api, &["rollback", "RestoredKey", "--dry-run"]).shows("returns with its data");
+    run(api, &["rollback", "RestoredKey", "--yes"]).shows("deployed");
+    assert_eq!(
+        [world.physical_id("RestoredKey", "Orders"), world.held("RestoredKey")],
+        [first.clone(), first.clone()]
+    );
+    assert!(api.table(&first).unwrap().is_some());
+    assert_eq!(world.deploy(app("one")).word(), "unchanged");
+
+    run(api, &["rollback", "--to", replaced.name(), "--yes"]).shows("deployed");
+    assert_eq!(world.held("RestoredKey"), second);
+    api.json(Json::DynamoDb, "DeleteTable", &json!({ "TableName": first })).unwrap();
+    run(api, &["rollback", "RestoredKey", "--yes"]).shows("has been deleted since");
+    assert!(![first, second].contains(&world.held("RestoredKey")));
+}
+
+#[test]
+fn a_retained_queue_returns_with_the_properties_of_the_release() {
+    let world = world();
+    let with = |seconds: u32| {
+        let queue = retained(json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": seconds } }));
+        stack("RestoredQueue", &json!("x"), &json!({ "Q": queue, "Lost": self::queue() }))
+    };
+    let first = world.deploy(with(31));
+    let url = mark(&world, "RestoredQueue", "Q");
+    world.deploy(with(32));
+    world.deploy(stack("RestoredQueue", &json!("x"), &json!({})));
+
+    let api = world.aws.api();
+    let plan = run(api, &["rollback", "--to", first.name(), "--dry-run"]).shows("returns with its data");
+    assert!(plan.contains("is created empty"), "{plan}");
+    run(api, &["rollback", "--to", first.name(), "--yes"]).shows("deployed");
+    let asked = json!({ "QueueUrl": url, "AttributeNames": ["VisibilityTimeout"] });
+    assert_eq!(
+        api.json(Json::Sqs, "GetQueueAttributes", &asked).unwrap()["Attributes"]["VisibilityTimeout"],
+        "31"
+    );
+    assert!(has_marker(&world, "RestoredQueue", "Q", &url));
+}
+
+#[test]
+fn an_imported_queue_stays_also_if_an_earlier_run_has_imported_it() {
+    let world = world();
+    let api = world.aws.api();
+    let create = |name: &str| {
+        api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": name })).unwrap()["QueueUrl"].clone()
+    };
+    let url = create("restored-imported");
+    create("restored-taken");
+    let named = |name: &str| json!({ "Type": QUEUE, "Properties": { "QueueName": name } });
+    world.deploy(stack("RestoredImport", &json!("one"), &json!({})));
+    let mut broken = named("restored-taken");
+    broken["DependsOn"] = json!("Q");
+    let adopt = json!({ "adopt": { "RestoredImport": { "Q": url } }, "options": { "rollback": false } });
+    let resources = json!({ "Q": named("restored-imported"), "Broken": broken });
+    world
+        .deploy_with(stack("RestoredImport", &json!("two"), &resources), adopt.clone())
+        .refused("ProvisioningFailed");
+    let resources = json!({ "Q": named("restored-imported"), "New": queue() });
+    world.deploy_with(stack("RestoredImport", &json!("two"), &resources), adopt).output();
+    let created = world.physical_id("RestoredImport", "New");
+
+    run(api, &["rollback", "RestoredImport", "--yes"]).shows("because it was imported");
+    assert!(world.queue_lives(url.as_str().unwrap()) && !world.queue_lives(&created));
+    assert_eq!(world.held("RestoredImport"), "one");
+}
+
+#[test]
+fn a_move_between_stacks_is_undone_only_in_both() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |in_a: Value, in_b: Value| {
+        App::from(stack("RestoredFrom", &json!("a"), &in_a)).stack(stack("RestoredTo", &json!("b"), &in_b))
+    };
+    world.deploy(app(json!({ "Q": queue() }), json!({})));
+    let url = mark(&world, "RestoredFrom", "Q");
+    world.deploy_with(app(json!({}), json!({ "Q": queue() })), json!({ "moveResources": "auto" })).output();
+
+    run(api, &["rollback", "RestoredFrom"]).refuses("rollback RestoredFrom RestoredTo");
+    run(api, &["rollback", "RestoredTo", "--yes"]).refuses("has come from");
+    assert_eq!(world.queues("RestoredFrom"), 1);
+    run(api, &["rollback", "RestoredFrom", "RestoredTo"]).shows("deployed");
+    assert!(has_marker(&world, "RestoredFrom", "Q", &url));
+}
+
+#[test]
+fn a_queue_leaves_the_id_of_a_deleted_one_again() {
+    let world = world();
+    let deploy = |ids: &[&str], input: Value| {
+        let queues: serde_json::Map<_, _> = ids.iter().map(|&id| (id.to_owned(), queue())).collect();
+        let done = world.deploy_with(stack("RestoredIds", &json!("x"), &queues.into()), input);
+        done.output();
+        done
+    };
+    let first = deploy(&["Main", "Orders"], json!({}));
+    let orders = mark(&world, "RestoredIds", "Orders");
+    deploy(&["Orders"], json!({}));
+    deploy(&["Main"], json!({ "moveResources": "auto" }));
+    deploy(&["Main", "Orders"], json!({}));
+    let newer = world.physical_id("RestoredIds", "Orders");
+
+    run(world.aws.api(), &["rollback", "--to", first.name(), "--yes"]).shows("deployed");
+    assert!(has_marker(&world, "RestoredIds", "Orders", &orders));
+    assert!(![&orders, &newer].contains(&&world.physical_id("RestoredIds", "Main")));
+    assert!(!world.queue_lives(&newer));
+}
+
+#[test]
+fn a_pruned_stack_comes_back_with_what_was_retained_or_has_moved() {
+    let world = world();
+    let api = world.aws.api();
+    let stays = || App::from(stack("RestoredStays", &json!("x"), &json!({})));
+    let delayed = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": 44 } });
+    let resources = json!({ "Kept": retained(queue()), "Lost": queue(), "Moved": delayed });
+    let named = json!({ "appName": "restored" });
+    world.deploy_with(stays().stack(stack("RestoredPruned", &json!("y"), &resources)), named).output();
+    let [kept, lost, moved] = ["Kept", "Lost", "Moved"].map(|id| mark(&world, "RestoredPruned", id));
+    let successor = Stack::with("RestoredNext", &json!({ "Moved": delayed }));
+    let prune = json!({ "appName": "restored", "prune": true, "moveResources": "auto" });
+    world.deploy_with(stays().stack(successor), prune).output();
+    world.check_removed("RestoredPruned");
+
+    let rollback = ["rollback", "--app-name", "restored", "--yes"];
+    run(api, &[&rollback[..], &["--dry-run"]].concat()).shows("comes back: empty");
+    for _ in 0..2 {
+        run(api, &rollback).shows("");
+        assert_eq!(world.held("RestoredPruned"), "y");
+    }
+    assert!(
+        has_marker(&world, "RestoredPruned", "Kept", &kept)
+            && has_marker(&world, "RestoredPruned", "Moved", &moved)
+    );
+    assert_ne!(world.physical_id("RestoredPruned", "Lost"), lost);
+    assert_eq!(world.record("RestoredPruned")["deploy"]["app"]["name"], "restored");
+    world.check_removed("RestoredNext");
+}
