@@ -154,6 +154,9 @@ pub struct Rollback {
     /// Whether a dry run comes first.
     #[serde(skip_serializing_if = "is_default")]
     pub is_planned: bool,
+    /// Whether the same command is run once more, as a retried job does.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_repeated: bool,
 }
 
 /// How the cdkd command line tool writes a record.
@@ -203,6 +206,9 @@ pub struct Deploy {
     pub is_named: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub prunes: bool,
+    /// Whether another app deploys the stacks under its own name, as that of a pull request does.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_guest: bool,
     /// Whether the stacks without resources are in the assembly too.
     #[serde(skip_serializing_if = "is_default")]
     pub has_empty_stacks: bool,

@@ -14,7 +14,7 @@ use crate::aws::cloud::queue_url;
 use crate::aws::faults::{Fault, Faults};
 use crate::aws::{ACCOUNT, ALARM, Account, REGION, UPLOADS_BUCKET, region_of};
 use crate::check::{Checker, Invariant, Reason, Violation};
-use crate::history::{Action, Adopt, Deploy, Destroy, History, Redeploy, Step};
+use crate::history::{Action, Adopt, Deploy, Destroy, History, Redeploy, Rollback, Step};
 use crate::others::{self, Addition};
 use crate::rollback::Past;
 use crate::run::{Command, Intent, Run, Settings};
@@ -113,6 +113,11 @@ impl Player<'_> {
                     runtime::sleep(DAY).await;
                     self.run(intent.clone(), None, &[]).await?;
                 }
+            }
+            Action::Rollback(Rollback { is_repeated: true, .. })
+                if run.has_succeeded() && step.beside.is_none() =>
+            {
+                Box::pin(self.repeat_rollback(intent)).await?;
             }
             Action::Expire => {
                 self.run(intent, None, &[]).await?;
@@ -447,15 +452,18 @@ impl Player<'_> {
         }
         let parameter = deploy.parameter.map(|number| format!("p{number}"));
         let moves = deploy.moves_equal || !mapping.is_empty();
+        let owner = if deploy.is_guest { "guest" } else { "app" };
+        let app_name =
+            (deploy.is_named || deploy.prunes || deploy.is_guest).then(|| format!("{owner}-{}", deploy.app));
         let may_be_renamed =
-            deploy.moves_equal && deploy.is_named && stacks.iter().any(|it| !view.stack(*it).has_record);
+            deploy.moves_equal && app_name.is_some() && stacks.iter().any(|it| !view.stack(*it).has_record);
         let input = json!({
             "assembly": assembly, "stacks": named, "options": deploy.options, "adopt": existing,
             "parameters": parameter.as_ref().map(|word| json!({ "*": { WORD: word } })),
             "stackTags": deploy.tag.map(|tag| json!({ TAG: format!("t{tag}") })),
             "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
             "recreate": recreate.as_ref().map(|it| [&it.0]), "allowDataLoss": may_lose.as_ref().map(|it| [&it.0]),
-            "appName": (deploy.is_named || deploy.prunes).then(|| format!("app-{}", deploy.app)), "prune": deploy.prunes,
+            "appName": app_name, "prune": deploy.prunes,
             "expireIn": deploy.expires.then_some("1h"), "startedBy": format!("team-{}", deploy.app),
             "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),
             "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),
@@ -481,13 +489,14 @@ impl Player<'_> {
             unselected: if named.is_empty() { BTreeSet::new() } else { empty.clone() },
             empty,
             settings: Some(Settings {
-                is_named: deploy.is_named || deploy.prunes,
+                app: app_name,
                 notifies: deploy.notifies,
                 watches_alarm: deploy.alarm.is_some(),
                 expires: deploy.expires,
                 use_cdk_bootstrap_assets: deploy.options.use_cdk_bootstrap_assets,
             }),
             prunes: deploy.prunes,
+            dependencies: if named.is_empty() { BTreeSet::new() } else { &stacks - &named },
             is_auto: deploy.moves_equal,
             has_alarm: deploy.alarm == Some(true),
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
@@ -633,6 +642,11 @@ impl Player<'_> {
             }
             let what = format!("the destroy of all stacks fails with {}", failure.code);
             return Err(Violation::new(Invariant::NoDeadEnd, &what, &failure.message));
+        }
+        // The schedule deletes the histories of pruned stacks once their apps are gone.
+        if self.checker.check_nothing_is_left(self.account).is_err() {
+            runtime::sleep(DAY).await;
+            self.step(&Step { action: Action::Expire, ..Step::default() }).await?;
         }
         self.checker.check_nothing_is_left(self.account)
     }

@@ -18,8 +18,8 @@ fn document(run: &Run, name: &str) -> Value {
 /// Gives the intent of a rollback the stacks and versions that its documents have. From then on it is checked as any deploy.
 pub fn complete(run: &mut Run) {
     let task = document(run, "run.json")["task"]["deploy"].take();
-    run.intent.moves = task["review"]["moves"].get("environments").is_some();
     for stack in task["stacks"].as_array().into_iter().flatten().filter(|it| it["follows"] != true) {
+        run.intent.moves |= stack["restoration"]["hasMoves"] == true;
         let Ok(name) = text(stack, "stack").parse() else { continue };
         let folder = if stack["templates"].get("assets").is_some() { "rewritten" } else { "templates" };
         let template = document(run, &format!("{folder}/{}/{name}.json", region_of(name)));

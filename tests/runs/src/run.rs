@@ -32,9 +32,9 @@ pub enum Command {
 
 /// What a deploy sets in its stacks besides their templates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Settings {
-    pub is_named: bool,
+    /// The name of the app.
+    pub app: Option<String>,
     pub notifies: bool,
     pub watches_alarm: bool,
     pub expires: bool,
@@ -62,6 +62,8 @@ pub struct Intent {
     pub input: Value,
     /// The stacks that it names or selects.
     pub stacks: BTreeSet<StackName>,
+    /// Those of them that are in the run only because others need them.
+    pub dependencies: BTreeSet<StackName>,
     /// The versions that a deploy gives them.
     pub versions: BTreeMap<StackName, usize>,
     /// The stacks of the app that it does not have now.
@@ -119,6 +121,11 @@ impl Intent {
     /// Returns the stacks that its input names.
     pub fn named_stacks(&self) -> BTreeSet<StackName> {
         serde_json::from_value(self.input["stacks"].clone()).unwrap_or_default()
+    }
+
+    /// Returns the stacks of the run that are not in it only because others need them.
+    pub fn chosen(&self) -> BTreeSet<StackName> {
+        &self.former | &(&self.stacks - &self.dependencies)
     }
 
     /// Whether a stack is to leave cdkd.

@@ -71,7 +71,8 @@ impl Scene<'_> {
     }
 
     fn check_pruned(&self, run: &Run, stack: StackName) -> Checked {
-        let has_name = self.checker.known(stack).settings.as_ref().is_some_and(|it| it.is_named);
+        let has_name = self.checker.known(stack).settings.is_some()
+            && run.intent.settings.as_ref().is_some_and(|it| it.app == self.before.stack(stack).app);
         // An empty stack has left only if it is selected.
         let is_selected = !run.intent.unselected.contains(&stack);
         let is_due = run.intent.prunes

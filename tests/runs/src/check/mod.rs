@@ -3,11 +3,13 @@
 mod changes;
 mod held;
 mod leaving;
+mod owners;
 mod parts;
 mod plans;
 mod reads;
 mod refusals;
 mod releases;
+mod restored;
 mod template;
 pub mod view;
 
@@ -111,6 +113,8 @@ struct Known {
     settings: Option<Settings>,
     /// Whether its app has told cdkd the dependencies of the version that it has published.
     has_dependencies_on_record: bool,
+    /// The serials that its queues had when it was last deployed, by their paths, if that is certain.
+    released: Option<BTreeMap<String, u64>>,
 }
 
 #[derive(Default)]
@@ -129,6 +133,8 @@ pub struct Checker {
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
+    /// Those of them that a stack has certainly taken over, or adopted from CloudFormation.
+    imported: BTreeSet<u64>,
     /// The serials of the resources whose values may come from a read of an output.
     readers: BTreeSet<u64>,
     /// The stacks that cdkd has forgotten with their proxy stacks.
@@ -204,6 +210,7 @@ impl Checker {
         self.releases.lose_revisions();
         for known in self.known.values_mut() {
             known.has_dependencies_on_record = false;
+            known.released = None;
         }
     }
 
@@ -279,11 +286,14 @@ impl Checker {
         scene.check_leaving()?;
         scene.check_plans()?;
         scene.check_aims()?;
+        scene.check_restored()?;
+        scene.check_owners()?;
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
         self.releases = scene.releases_after();
         self.known = known.into();
+        self.note_imported(runs, &after);
         self.view = after;
         self.narrow_owners();
         Ok(reason)
@@ -317,6 +327,12 @@ impl Checker {
                 if intent.moves && !owners.is_disjoint(&members) {
                     owners.extend(&intent.stacks);
                 }
+                // A rollback takes back what its stacks have left in AWS.
+                let was_own =
+                    self.former_owners.get(&resource.serial).is_some_and(|it| !it.is_disjoint(&members));
+                if intent.is_rollback() && owners.is_empty() && was_own {
+                    owners.extend(&intent.stacks);
+                }
                 owners.extend(intent.adopted.get(id));
                 self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));
                 // The template that replaces a resource decides whether the old one stays.
@@ -343,6 +359,26 @@ impl Checker {
                 }
             }
         }
+    }
+
+    fn note_imported(&mut self, runs: &[Run], after: &View) {
+        for run in runs.iter().filter(|run| run.has_succeeded() && run.intent.command != Command::Plan) {
+            let is_adoption = |stack: &&StackName| {
+                run.intent.command == Command::Adopt && self.view.stack(**stack).is_in_cloudformation
+            };
+            let adopted =
+                run.intent.stacks.iter().filter(is_adoption).flat_map(|it| after.stack(*it).ids.values());
+            let taken_over = run.intent.adopted.keys().filter(|id| self.is_of_nobody_before(id, after));
+            let serials: Vec<u64> =
+                adopted.chain(taken_over).filter_map(|id| Some(after.resources.get(id)?.serial)).collect();
+            self.imported.extend(serials);
+        }
+    }
+
+    /// Whether a resource was on no record, and still exists.
+    fn is_of_nobody_before(&self, id: &str, after: &View) -> bool {
+        let serial = |view: &View| view.resources.get(id).map(|it| it.serial);
+        serial(&self.view) == serial(after) && !STACKS.iter().any(|it| self.view.stack(*it).lists(id))
     }
 
     /// Takes resources from the stacks that have let go of them, unless that would hide a leak.
@@ -571,6 +607,7 @@ impl<'a> Scene<'a> {
         known.origins =
             seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
         known.proxy_exports = self.proxy_exports(name);
+        known.released = self.released_after(name);
         for run in &runs {
             let is_published = run.intent.versions.get(&name).is_some_and(|it| seen.version == Some(*it));
             if !run.intent.changes_resources() || seen.version != self.before.stack(name).version {
@@ -605,6 +642,8 @@ impl<'a> Scene<'a> {
                 _ => {}
             }
         }
+        // A mere dependency keeps its owner.
+        known.settings.take_if(|settings| settings.app != seen.app);
         known
     }
 }

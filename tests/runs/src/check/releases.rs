@@ -19,6 +19,18 @@ struct Release {
     author: Option<String>,
     /// The stacks of the run, without those that only follow.
     members: BTreeSet<StackName>,
+    /// Those of them that the input has chosen.
+    chosen: BTreeSet<StackName>,
+    /// The name of its app.
+    app: Option<String>,
+    /// Whether it has gone back to a release that its input has named.
+    is_named_rollback: bool,
+    /// Whether it has made a call for the stack, so that it counts as a deploy however it has ended.
+    has_acted: bool,
+    /// Whether the stack has been destroyed since, or was never created. Then only the log has the run.
+    is_forgotten: bool,
+    /// The serials of the queues of the release that it has found, if they are certain.
+    released: Option<BTreeMap<String, u64>>,
     /// Whether the history of the stack is sure to have the run.
     is_certain: bool,
     /// Whether the stack may not have been deployed before it.
@@ -27,7 +39,6 @@ struct Release {
     may_lack_revision: bool,
     /// The versions that it may have found, each with the value of the parameter unless that may be any.
     found: Vec<(Option<usize>, Option<String>)>,
-    has_imported: bool,
     /// The stacks from which resources may have moved in.
     sources: BTreeSet<StackName>,
 }
@@ -42,6 +53,8 @@ pub(super) struct Releases {
     without_revision: BTreeSet<StackName>,
     /// The stacks whose revisions may have the secret that the cdkd command line tool writes down.
     leaking: BTreeSet<StackName>,
+    /// The apps that own the stacks, or have owned those that are gone.
+    owners: BTreeMap<StackName, Option<String>>,
     time: usize,
 }
 
@@ -50,6 +63,9 @@ pub(super) struct Undoing<'a> {
     target: &'a Release,
     /// The releases to undo in each stack, the oldest first.
     undone: BTreeMap<StackName, &'a [Release]>,
+    /// The stacks that may stay as they are, because they may be other stacks by now, or those of another app.
+    optional: BTreeSet<StackName>,
+    all: &'a Releases,
     /// Whether only this run is to be undone, and no later one.
     is_alone: bool,
     is_after_alarm: bool,
@@ -91,7 +107,9 @@ impl Releases {
         for (stack, releases) in &self.by_stack {
             for (at, release) in releases.iter().enumerate().filter(|(_, it)| is_meant(*stack, it)) {
                 meant.push(release);
-                if release.is_certain && releases.len() - at < KEPT_REVISIONS {
+                if release.has_acted && run.is_none()
+                    || release.is_certain && releases.len() - at < KEPT_REVISIONS
+                {
                     last_certain = last_certain.max(Some(release.time));
                 }
             }
@@ -99,13 +117,49 @@ impl Releases {
         meant.retain(|release| Some(release.time) >= last_certain);
         let is_after_alarm = intent.is_unattended();
         let is_alone = run.is_none() || is_after_alarm;
-        let undoing = |target| Undoing {
-            target,
-            undone: self.undone(target, &named, is_alone),
-            is_alone,
-            is_after_alarm,
+        let undoing = |target| {
+            let undone = self.undone(target, &named, is_alone);
+            let optional = undone.iter().filter(|(stack, since)| self.may_stay_out(**stack, target, since));
+            Undoing {
+                target,
+                optional: optional.map(|(stack, _)| *stack).collect(),
+                undone,
+                all: self,
+                is_alone,
+                is_after_alarm,
+            }
         };
+        let mut runs = BTreeSet::new();
+        meant.retain(|release| runs.insert(&release.run));
         (meant.into_iter().map(undoing).collect(), last_certain.is_none())
+    }
+
+    /// Whether the caller of a rollback that names nothing has deployed stacks that may be those of several apps.
+    pub fn may_be_ambiguous(&self, intent: &Intent) -> bool {
+        let is_own = |release: &&Release| {
+            release.author.as_ref().is_some_and(|author| intent.input["startedBy"] == *author)
+        };
+        let own: Vec<&Release> = self.by_stack.values().flatten().filter(is_own).collect();
+        let are_apart = |one: &Release, other: &Release| {
+            one.chosen.is_disjoint(&other.chosen) && (one.app.is_none() || one.app != other.app)
+        };
+        intent.input["rollbackTo"] == "previous"
+            && intent.named_stacks().is_empty()
+            && own.iter().any(|one| own.iter().any(|other| are_apart(one, other)))
+    }
+
+    fn may_stay_out(&self, stack: StackName, target: &Release, since: &[Release]) -> bool {
+        let is_later = |release: &Release| release.run != target.run;
+        let has_other_owner = self.owners.get(&stack).is_some_and(|owner| *owner != target.app);
+        let is_deployed_since = since.iter().any(|it| is_later(it) && it.author.is_some());
+        let is_created_anew = |release: &Release| {
+            let has_joined = !target.members.contains(&stack)
+                && release.run == since[0].run
+                && release.app == target.app
+                && !release.chosen.is_disjoint(&target.chosen);
+            release.may_be_first && is_later(release) && !has_joined
+        };
+        has_other_owner && is_deployed_since || since.iter().any(is_created_anew)
     }
 
     fn undone(
@@ -117,7 +171,8 @@ impl Releases {
         let mut undone = BTreeMap::new();
         for stack in STACKS {
             let all = self.of(stack);
-            let since = &all[all.partition_point(|it| it.time < target.time)..];
+            let kept = all.iter().rposition(|it| it.is_forgotten).map_or(0, |last| last + 1);
+            let since = &all[all.partition_point(|it| it.time < target.time).max(kept)..];
             let has_joined = |it: &Release| {
                 it.may_be_first && it.members.contains(&stack) && !it.members.is_disjoint(&target.members)
             };
@@ -156,7 +211,7 @@ impl Undoing<'_> {
     /// stack is destroyed. `now` is what it has.
     fn allows(&self, stack: StackName, aim: Option<Aim<'_>>, now: Option<Aim<'_>>) -> bool {
         let releases = self.undone.get(&stack).copied().unwrap_or_default();
-        if aim == now && releases.iter().all(|it| !it.is_certain) {
+        if aim == now && (self.optional.contains(&stack) || releases.iter().all(|it| !it.is_certain)) {
             return true;
         }
         let Some((version, word)) = aim else { return self.may_destroy(stack) };
@@ -164,9 +219,19 @@ impl Undoing<'_> {
         found.any(|(had, with)| *had == Some(version) && with.as_deref().is_none_or(|it| it == word))
     }
 
+    /// Returns the serials of the queues that a stack had in the release, if they are certain.
+    pub fn released(&self, stack: StackName) -> Option<&BTreeMap<String, u64>> {
+        let releases = self.undone.get(&stack).filter(|all| all.iter().any(|it| it.is_certain))?;
+        let mut found = firsts(releases).map(|release| release.released.as_ref());
+        let first = found.next()??;
+        found.all(|other| other == Some(first)).then_some(first)
+    }
+
     pub fn may_be_impossible(&self) -> bool {
         let is_new_or_untouched = |(stack, releases): (&StackName, &&[Release])| {
-            self.may_destroy(*stack) || releases.iter().all(|it| !it.is_certain)
+            self.may_destroy(*stack)
+                || self.optional.contains(stack)
+                || releases.iter().all(|it| !it.is_certain)
         };
         let has_created_all = !self.is_after_alarm
             && self.stacks().any(|stack| self.may_destroy(stack))
@@ -176,25 +241,30 @@ impl Undoing<'_> {
 
     fn blocks(&self, stack: StackName, releases: &[Release]) -> bool {
         let is_later = |it: &Release| it.run != self.target.run;
-        let is_created_anew =
-            |it: &Release| it.may_be_first && is_later(it) && self.target.members.contains(&stack);
-        let has_lost_source = |it: &Release| {
-            let has_run =
-                |releases: &&[Release]| releases.iter().any(|own| own.run == it.run && own.is_certain);
-            it.sources.iter().any(|source| !self.undone.get(source).is_some_and(has_run))
+        let goes_back = |other: &StackName, run: &str| {
+            let has_run = |releases: &&[Release]| releases.iter().any(|own| own.run == run && own.is_certain);
+            self.undone.get(other).is_some_and(has_run) && !self.optional.contains(other)
         };
+        let has_lost_source = |it: &Release| it.sources.iter().any(|source| !goes_back(source, &it.run));
+        let has_lost_destination = self.all.by_stack.iter().any(|(other, releases)| {
+            let mut since = releases.iter().filter(|it| it.time >= self.target.time);
+            since.any(|it| it.sources.contains(&stack) && !goes_back(other, &it.run))
+        });
         releases.len() >= KEPT_REVISIONS
-            || firsts(releases).any(|it| it.may_lack_revision || is_created_anew(it))
-            || self.is_alone && releases.iter().any(|it| is_later(it) && it.author.is_some())
-            || releases.iter().any(|it| it.has_imported || has_lost_source(it))
+            || firsts(releases).any(|it| it.may_lack_revision)
+            || self.is_alone
+                && releases.iter().any(|it| is_later(it) && (it.author.is_some() || it.is_named_rollback))
+            || has_lost_destination
+            || releases.iter().any(has_lost_source)
     }
 }
 
 impl Scene<'_> {
     /// Checks that a rollback has set out to give all stacks what they had before a run that its input may mean.
     pub(super) fn check_aims(&self) -> Checked {
-        let [Run { intent, .. }] = self.runs else { return Ok(()) };
-        if !intent.is_rollback() || intent.stacks.is_empty() && intent.former.is_empty() {
+        let [run @ Run { intent, .. }] = self.runs else { return Ok(()) };
+        let is_refused = intent.stacks.is_empty() && intent.former.is_empty() && !run.has_succeeded();
+        if !intent.is_rollback() || is_refused {
             return Ok(());
         }
         let now = |stack: StackName| {
@@ -209,7 +279,9 @@ impl Scene<'_> {
         let is_meant =
             |undoing: &Undoing<'_>| STACKS.into_iter().all(|it| undoing.allows(it, aim(it), now(it)));
         let what = (Invariant::RolledBackMeansAsBefore, "a rollback aims at other stacks or releases");
-        ensure(undoings.iter().any(is_meant), what, || {
+        // A deploy that was refused only in the turn of a stack has left nothing to undo.
+        let does_nothing = STACKS.into_iter().all(|it| aim(it) == now(it));
+        ensure(undoings.iter().any(is_meant) || undoings.is_empty() && does_nothing, what, || {
             format!("{:?} become {:?}", STACKS.map(now), STACKS.map(aim))
         })
     }
@@ -229,12 +301,30 @@ impl Scene<'_> {
                 if intent.command == Command::Other {
                     all.without_revision.insert(stack);
                     all.leaking.insert(stack);
-                } else if intent.removes(stack) && (!self.is_calm() || self.has_touched(run, stack)) {
+                } else if intent.removes(stack)
+                    && intent.command != Command::Deploy
+                    && (!self.is_calm()
+                        || self.has_touched(run, stack)
+                        || !self.after.stack(stack).has_record)
+                {
                     may_have_left = true;
                 }
                 releases.extend(self.release(run, stack, all.time));
             }
-            // A destroy that has not come to its end may have deleted the history.
+            let after = self.after.stack(stack);
+            let is_gone = !after.has_record && !after.has_journal;
+            let is_swept = is_gone && self.runs.iter().any(|run| run.intent.input["action"] == "sweep");
+            let had_release = releases.iter().any(|it| !it.is_forgotten && !it.may_be_first);
+            if is_gone && self.is_calm() && (may_have_left || !had_release) {
+                for release in &mut releases {
+                    release.is_forgotten = true;
+                }
+            }
+            if after.has_record {
+                all.owners.insert(stack, after.app.clone());
+            }
+            // A destroy that has not come to its end may have deleted the history, and so may the schedule once the stack is gone.
+            may_have_left |= is_swept || is_gone && !had_release;
             for release in releases.iter_mut().filter(|_| may_have_left) {
                 release.is_certain = false;
                 release.may_lack_revision = true;
@@ -246,10 +336,7 @@ impl Scene<'_> {
             {
                 all.without_revision.remove(&stack);
             }
-            let after = self.after.stack(stack);
-            if after.has_record || after.has_journal || !self.is_calm() {
-                all.by_stack.insert(stack, releases);
-            }
+            all.by_stack.insert(stack, releases);
         }
         all
     }
@@ -268,7 +355,7 @@ impl Scene<'_> {
         let after = self.after.stack(stack);
         let is_other =
             before.version != after.version || before.parameter != after.parameter || before.ids != after.ids;
-        let has_begun = is_other && ["deployed", "deletesPending"].contains(&outcome);
+        let has_begun = is_other && ["deployed", "deletesPending", "destroyed"].contains(&outcome);
         let members = self.checker.members(run);
         let planned = intent.versions.get(&stack).map(|it| &self.checker.versions[*it]);
         let may_be_source = |other: &StackName| {
@@ -289,10 +376,17 @@ impl Scene<'_> {
             author: (is_deploy && is_chosen && !intent.is_rollback())
                 .then(|| intent.input["startedBy"].as_str().unwrap_or_default().to_owned()),
             is_certain: has_begun && self.runs.len() == 1,
-            may_be_first: !before.was_deployed || self.runs.iter().any(|it| it.intent.removes(stack)),
+            may_be_first: !before.was_deployed
+                || self.runs.iter().any(|it| it.execution != run.execution && it.intent.removes(stack)),
             may_lack_revision: before.exists() && !self.checker.releases.has_revision(stack)
                 || before.was_deployed && before.version.is_none(),
-            has_imported: intent.adopted.values().any(|it| *it == stack),
+            chosen: intent.chosen(),
+            app: intent.settings.as_ref().and_then(|settings| settings.app.clone()),
+            is_named_rollback: intent.is_rollback() && intent.input["rollbackTo"] != "previous",
+            has_acted: self.runs.len() == 1
+                && self.changes.iter().any(|it| !it.actor.recovers && it.actor.stack.starts_with(stack)),
+            is_forgotten: false,
+            released: self.checker.known(stack).released.clone().filter(|_| self.runs.len() == 1),
             sources: STACKS.into_iter().filter(may_be_source).collect(),
             members: &intent.stacks | &intent.former,
         })

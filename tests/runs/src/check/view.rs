@@ -27,6 +27,8 @@ pub struct Seen {
     /// Whether a deploy of it has ever succeeded.
     pub was_deployed: bool,
     pub expires: bool,
+    /// The name of the app that owns it.
+    pub app: Option<String>,
     pub is_of_newer_tool: bool,
     /// Whether CloudFormation has a stack of this name that is no proxy stack.
     pub is_in_cloudformation: bool,
@@ -191,6 +193,7 @@ fn see(account: &Account, name: &str) -> Seen {
     if let Some(record) = read(name) {
         seen.has_record = true;
         seen.expires = record["deploy"]["expiresAt"].is_number();
+        seen.app = record["deploy"]["app"]["name"].as_str().map(str::to_owned);
         seen.was_deployed = record["deploy"]["deployed"] != false;
         seen.is_of_newer_tool = record["version"].as_u64() > Some(9);
         seen.set_version(text(&record["outputs"], VERSION));

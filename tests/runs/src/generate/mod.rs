@@ -479,6 +479,7 @@ impl Generator {
             is_planned: self.has(Feature::Plans, 60),
             is_named: self.has(Feature::Leaving, 95),
             prunes: self.has(Feature::Leaving, 50),
+            is_guest: self.has(Feature::Leaving, 12),
             has_empty_stacks: self.has(Feature::Leaving, 25),
             expires: self.has(Feature::Leaving, 30),
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
@@ -590,8 +591,14 @@ impl Generator {
                 let before = self.chance(50).then(|| self.random.usize(..3));
                 let stacks = if self.chance(20) { self.some_stacks(stack) } else { Vec::new() };
                 let is_planned = self.has(Feature::Plans, 40);
-                let rollback =
-                    Rollback { app: app_of(stack), before, stacks, options: self.options(), is_planned };
+                let rollback = Rollback {
+                    app: app_of(stack),
+                    before,
+                    stacks,
+                    options: self.options(),
+                    is_planned,
+                    is_repeated: self.chance(30),
+                };
                 vec![Action::Deploy(self.deploy(stack)), Action::Rollback(rollback)]
             }
             64..69 if self.has(Feature::Leaving, 100) => vec![Action::Expire],

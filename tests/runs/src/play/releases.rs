@@ -29,6 +29,26 @@ impl Player<'_> {
         (!self.has_odd_revisions).then_some(intent)
     }
 
+    /// Runs a rollback again that has succeeded. That must change nothing.
+    pub(super) async fn repeat_rollback(&mut self, intent: Intent) -> Result<(), Violation> {
+        let before = self.checker.view.resources.clone();
+        self.run(Intent { preview: None, ..intent }, None, &[]).await?;
+        let after = &self.checker.view.resources;
+        let differs = |id: &&String| {
+            let [before, after] =
+                [&before, after].map(|all| all.get(*id).map(|it| (it.serial, &it.properties)));
+            before != after
+        };
+        match before.keys().chain(after.keys()).find(differs) {
+            Some(id) => Err(Violation::new(
+                Invariant::RolledBackMeansAsBefore,
+                "a repeated rollback changes something",
+                id,
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Plays the rollbacks after alarms, and the destroys of stacks that have expired.
     pub(super) async fn run_started(&mut self) -> Result<(), Violation> {
         let started = std::mem::take(&mut self.account.executions.borrow_mut().started);
@@ -59,8 +79,15 @@ impl Player<'_> {
     pub(super) fn note_past(&mut self, runs: &[Run]) {
         for run in runs {
             let intent = &run.intent;
-            self.has_odd_revisions |=
-                intent.input.get("forget").is_some() || intent.command == Command::Adopt;
+            self.has_odd_revisions |= intent.input.get("forget").is_some();
+            // A change of the owner ends the expiry.
+            let app = intent.settings.as_ref().map(|settings| &settings.app).filter(|_| runs.len() == 1);
+            for stack in intent.chosen().into_iter().filter(|stack| run.outcome(*stack) == "deployed") {
+                let seen = self.checker.view.stack(stack);
+                if seen.was_deployed && app.is_some_and(|app| *app != seen.app) {
+                    self.may_expire.remove(&stack);
+                }
+            }
             if intent.approved.is_some() {
                 self.approved_runs.insert(run.name().to_owned());
             }

@@ -106,6 +106,11 @@ impl<'a> PlannedStacks<'a> {
             "PlanNotFound" => intent.input.get("planId").is_some() && intent.approved.is_none(),
             "AlarmTriggered" => intent.has_alarm,
             "CannotAdopt" if intent.adopted.values().any(|it| seen(it).expires) => true,
+            "CannotAdopt" | "DeployedByCloudFormation"
+                if intent.is_rollback() && self.refuses_rollback(code) =>
+            {
+                true
+            }
             "CannotRollBack" | "StackNotFound" | "TerminationProtected" | "UnsupportedStateVersion"
                 if intent.is_rollback() =>
             {
@@ -113,7 +118,13 @@ impl<'a> PlannedStacks<'a> {
             }
             "StackHasActiveImportsError" => self.is_blocked() || self.is_needed_by_others(),
             "OutputNotFound" => self.lacks_output(),
-            "InvalidTemplate" => !intent.prunes && intent.empty.iter().any(|it| seen(it).exists()),
+            "InvalidTemplate" => {
+                let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());
+                let is_pruned = |it: &StackName| {
+                    intent.prunes && seen(it).app.as_ref().is_none_or(|own| Some(own) == app)
+                };
+                intent.empty.iter().any(|it| seen(it).exists() && !is_pruned(it))
+            }
             "ParameterNotFound" => self.lacks_switch(),
             "ExportNotFound" => {
                 // An earlier release has kept a template that does not show what the tool has deployed since.
@@ -167,6 +178,7 @@ impl<'a> PlannedStacks<'a> {
             "ApprovalRequired" => {
                 intent.options.require_approval != Approval::Never
                     && (self.going().next().is_some()
+                        || self.changes_owner()
                         || self.drops_nested()
                         || self.updates_custom_resource())
             }
@@ -406,6 +418,16 @@ impl<'a> PlannedStacks<'a> {
             let mut places = published.filter(|(_, it)| it.kind == Kind::Queue && *mark == it.mark);
             places.any(|(slot, it)| stack.resources.get(slot) == Some(it))
         })
+    }
+
+    fn changes_owner(&self) -> bool {
+        let intent = &self.run.intent;
+        let owners =
+            intent.chosen().into_iter().filter_map(|stack| self.scene.before.stack(stack).app.as_deref());
+        intent
+            .settings
+            .as_ref()
+            .is_some_and(|settings| owners.into_iter().any(|app| settings.app.as_deref() != Some(app)))
     }
 
     fn drops_nested(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Confirms that the past of the stacks rules a rollback out.
 
 use super::PlannedStacks;
-use crate::app::StackName;
+use crate::app::{Kind, Source, StackName};
 use crate::check::releases::Undoing;
 
 impl PlannedStacks<'_> {
@@ -13,7 +13,20 @@ impl PlannedStacks<'_> {
         };
         match code {
             "StackNotFound" => intent.named_stacks().iter().any(|it| checker.releases.may_lack_history(*it)),
-            "CannotRollBack" => may_lack_run || undoings.iter().any(Undoing::may_be_impossible),
+            "CannotRollBack" => {
+                may_lack_run
+                    || checker.releases.may_be_ambiguous(intent)
+                    || undoings.iter().any(Undoing::may_be_impossible)
+                    || self.names_queue_by_other_stack()
+                    || intent.moves && self.planned.keys().any(|it| !checker.is_plain(*it))
+            }
+            // A stack that comes back, or a resource that was retained, may have another owner by now.
+            "CannotAdopt" => {
+                !checker.adopted.is_empty() || any(&|_, stack| checker.known(stack).was_released)
+            }
+            "DeployedByCloudFormation" => {
+                any(&|_, stack| self.scene.before.stack(stack).is_in_cloudformation)
+            }
             // The rollback after an alarm deletes a new stack in spite of its protection.
             "TerminationProtected" => {
                 !intent.is_unattended()
@@ -22,5 +35,14 @@ impl PlannedStacks<'_> {
             "UnsupportedStateVersion" => any(&|_, stack| self.scene.before.stack(stack).is_of_newer_tool),
             _ => false,
         }
+    }
+
+    /// Whether the name of a queue comes from a value that the rollback does not restore.
+    fn names_queue_by_other_stack(&self) -> bool {
+        let mut resources = self.planned.values().flat_map(|stack| stack.resources.values());
+        resources.any(|it| {
+            it.kind == Kind::Queue
+                && !matches!(it.name, Source::Nothing | Source::Word(_) | Source::Parameter)
+        })
     }
 }
