@@ -133,7 +133,7 @@ struct Search<'s> {
     removed: &'s RemovedResources,
     /// The stacks of the region that have or had an export, by its name.
     exporters: BTreeMap<&'s str, Vec<&'s Stack<'s>>>,
-    /// The roots of the stacks whose exports may come from the resources. Only their texts are searched.
+    /// The roots of the stacks whose exports may come from the resources. Of current values, only theirs are searched.
     downstream: BTreeSet<RecordKey>,
 }
 
@@ -273,7 +273,9 @@ impl<'s> Search<'s> {
     /// Returns a removed resource that a value of an export names.
     fn named_by(&self, exporter: &Stack<'_>, export: &str, value: &Value) -> Option<Named> {
         let provenance = origins::find(&exporter.record.origins, export, value);
-        let is_searched = provenance.is_none_or(|it| it.is_partial) && self.is_downstream(exporter);
+        // An earlier value may have passed on an import that the exporter no longer has.
+        let may_pass_on = self.is_downstream(exporter) || exporter.earlier(export).contains(value);
+        let is_searched = provenance.is_none_or(|it| it.is_partial) && may_pass_on;
         let in_text = || {
             self.removed.found_in(value).next().filter(|_| is_searched).map(|id| (id.to_owned(), Vec::new()))
         };
