@@ -111,11 +111,10 @@ async fn abort_one(
         let started = stack.documents.contains_key(PlanDocument::NAME);
         close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
         let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
-        let report = StackReport {
-            warnings: plan.map(|plan| plan.warnings).unwrap_or_default(),
-            error: Some(Cause::from(&error)),
-            ..steps_to_report(documents, &key).await?
-        };
+        let report = steps_to_report(documents, &key).await?;
+        let mut warnings = plan.map(|plan| plan.warnings).unwrap_or_default();
+        warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
+        let report = StackReport { warnings, error: Some(Cause::from(&error)), ..report };
         let summary = StackSummary::new(&key, left.outcome());
         let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
         let stack = documents.write_of(&stack, &ended).await?;
