@@ -140,9 +140,9 @@ pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -
 }
 
 impl History {
-    /// Whether the stack has had a revision to which a rollback could return.
+    /// Whether a run has found the stack deployed. A rollback of that run has to bring it back, or to say why it cannot.
     pub fn has_release(&self) -> bool {
-        self.entries.iter().any(|entry| matches!(entry.before, Before::Revision(_)))
+        self.entries.iter().any(|entry| entry.before != Before::New)
     }
 
     /// Divides the entries into those to delete and those to keep, for a stack that has the revision `current` and keeps so many.
