@@ -44,8 +44,8 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
-    /// Refuses a repeat that would remove what a later deploy has created before it failed. The owners of the stack have to decide
-    /// that. What the deploy of the revision was about to delete may go.
+    /// Refuses a repeat that would remove what a later deploy has created before it failed, or what an SSM parameter has
+    /// switched off. The owners of the stack have to decide that. What the deploy of the revision was about to delete may go.
     ///
     /// # Errors
     /// Returns `StackHasActiveImportsError` for a follower, and otherwise `RevisionMismatch`.
@@ -54,7 +54,7 @@ impl UnplannedStack {
         if config.repeated_revision.is_none() {
             return Ok(());
         }
-        let (tree, left_over) = (self.tree()?, self.record.deploy().unwrap_or_default().left_over);
+        let (tree, deploy) = (self.tree()?, self.record.deploy().unwrap_or_default());
         let is_asked_for = |step: &Step| {
             let (path, logical_id) = parts(&step.logical_id);
             let lists = |template: &Template| forgotten(template).any(|it| it.as_str() == logical_id);
@@ -69,7 +69,7 @@ impl UnplannedStack {
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
                 && step.id == step.logical_id
-                && !left_over.contains(&step.id)
+                && !deploy.left_over.contains(&step.id)
                 && !is_asked_for(step)
         };
         let Some(step) = planned.plan.deletes.iter().find(is_unknown) else { return Ok(()) };
@@ -78,11 +78,12 @@ impl UnplannedStack {
         } else {
             Code::RevisionMismatch
         };
-        let message = format!(
-            "{} cannot be redeployed, because its last successful deploy did not have `{}`",
-            self.key(),
-            step.id
-        );
+        let why = if deploy.resources.contains_key(&step.id) {
+            format!("a condition has changed, so that `{}` would be removed", step.id)
+        } else {
+            format!("its last successful deploy did not have `{}`", step.id)
+        };
+        let message = format!("{} cannot be redeployed, because {why}", self.key());
         Err(Error::new(code, message).hint("deploy its app first"))
     }
 }
