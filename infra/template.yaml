@@ -1701,6 +1701,11 @@ Resources:
                 Effect: Allow
                 Action: ssm:PutParameter
                 Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/cdkd/noecho/*"
+              # An alarm interrupts an apply. Composite alarms can be read only with a permission for all resources.
+              - Sid: Alarms
+                Effect: Allow
+                Action: [cloudwatch:DescribeAlarms, cloudwatch:DescribeAlarmHistory]
+                Resource: "*"
               # Apps name the handlers of their custom resources, so all functions and topics are allowed.
               - Sid: Handlers
                 Effect: Allow

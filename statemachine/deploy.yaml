@@ -173,7 +173,7 @@ steps:
 - Is any clean-up held?: What is held is cleaned up now, consumers first
   choose:
     $isLarge: {Assign: {phase: deploy}, Next: Next wave}
-    $count($held) > 0 and $mustWatch: Watch alarms
+    $mustWatch and ($count($held) > 0 or $error != null): Watch alarms
     $count($held) > 0: Clean up stacks
     $count($notStarted) > 0: Release
     else: Finish
@@ -181,7 +181,7 @@ steps:
 - Watch alarms: If one has gone off, starts the run that rolls this one back
   call: save-state watch
   payload: {run: $run, until: $until}
-  Assign: {until: $answer.until, error: $answer.error}
+  Assign: {until: $answer.until, error: "$answer.error != null ? $answer.error : $error"}
   Output: {wait: $answer.wait}
   on error: {Next: Is the monitoring time over?}
 - Is the monitoring time over?: Or has the run failed; then its deletes wait for the next one

@@ -76,7 +76,7 @@ turnToDestroy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': $needing, 'follo
 # What a function needs to wake the followers of the stack.
 turn: "{'phase': $phase, 'followers': $item.followers}"
 # Whether the alarms have yet to be watched, and whether a run that watches them has failed, so that it may delete nothing.
-mustWatch: ($watches and $until = null and $error = null)
+mustWatch: ($watches and $until = null and ($error = null or $error.Error = 'AlarmTriggered'))
 holdsBack: ($watches and $error != null)
 # The stacks whose clean-up had to wait, each after those that use it.
 stacksToCleanUp: "[$sort($stacks[id in $held], function($one, $other) { $one.rank > $other.rank })]"

@@ -16,6 +16,7 @@ use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::{Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::run::RunOperation;
+use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::services::Operation;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::Lookups;
@@ -29,6 +30,7 @@ use crate::providers::cloud_control::CloudControlProvider;
 use crate::providers::custom::CustomProvider;
 use crate::providers::service::ServiceProvider;
 use crate::providers::single_resource_stack::StackProvider;
+use crate::watch::Watch;
 
 /// How many records of other stacks are held at once.
 const IN_MEMORY: usize = 128;
@@ -38,6 +40,7 @@ pub(crate) struct AwsHost<'s> {
     pub exports: Exports<'s>,
     /// The other stacks of the run.
     neighbours: Vec<RecordKey>,
+    watch: Watch<'s>,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
     stack: StackProvider<'s>,
@@ -45,7 +48,8 @@ pub(crate) struct AwsHost<'s> {
 }
 
 impl<'s> AwsHost<'s> {
-    pub fn new(context: &'s Context<'s>, records: StackRecordStore, neighbours: Vec<RecordKey>) -> Self {
+    pub fn new(context: &'s Context<'s>, records: StackRecordStore, config: &RunConfig) -> Self {
+        let triggers = config.deploy().ok().and_then(|task| task.guards.triggers.clone());
         Self {
             context,
             exports: Exports {
@@ -54,7 +58,8 @@ impl<'s> AwsHost<'s> {
                 records: records.into(),
                 margin: context.margin,
             },
-            neighbours,
+            neighbours: config.stacks().into_iter().filter(|key| *key != context.session.key).collect(),
+            watch: Watch::new(context.session, triggers),
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),
             stack: StackProvider::new(context),
@@ -101,6 +106,10 @@ impl Host for AwsHost<'_> {
             ProviderKind::SingleResourceStack => &self.stack,
             ProviderKind::Custom => &self.custom,
         }
+    }
+
+    fn check_alarms(&self) -> Pending<'_, Result<()>> {
+        Box::pin(self.watch.check())
     }
 
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()> {

@@ -20,6 +20,7 @@ mod progress;
 mod providers;
 mod proxy;
 mod secrets;
+mod watch;
 
 use std::time::Duration;
 
@@ -111,8 +112,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         }
         let acting = Box::pin(assume_role(session, &config, action, &mut records)).await?;
         let context = Context::new(session, acting, records.record.clone(), margin);
-        let neighbours = config.stacks().into_iter().filter(|key| *key != session.key);
-        let host = AwsHost::new(&context, records, neighbours.collect());
+        let host = AwsHost::new(&context, records, &config);
         let (engine, ended) =
             (Engine::new(&host, settings_of(&context, &config, action), &session.found), Notify::new());
         let work = async {

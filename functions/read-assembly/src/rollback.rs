@@ -61,6 +61,7 @@ impl Rollback {
             self.newer.into_iter().map(|(key, record)| LeavingStack { key, record, after: others.clone() });
         leaving::add(invocation, selection, members, StackReason::Leaving, newer.collect())?;
         for (key, restoration) in self.restorations {
+            let restoration = Restoration { is_after_alarm: self.is_after_alarm, ..restoration };
             members.entry(key).and_modify(|member| member.restoration = Some(restoration));
         }
         Ok(())

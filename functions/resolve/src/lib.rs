@@ -20,6 +20,7 @@ mod names;
 mod plans;
 mod prepare;
 mod read;
+mod retained;
 mod retire;
 mod survey;
 mod turn;

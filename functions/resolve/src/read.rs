@@ -20,6 +20,8 @@ use cdkd_core::state::{Change, Record};
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 
+use crate::retained;
+
 /// The hint that `check` passes when its own listing has shown that a stack has no journal.
 pub(crate) const NO_JOURNAL: u64 = 0;
 
@@ -30,7 +32,7 @@ pub(crate) async fn stack(
     run: &Run,
     stack: &StackRef,
     config: &RunConfig,
-    lookups: Lookups,
+    mut lookups: Lookups,
 ) -> Result<UnplannedStack> {
     let (documents, key, account) =
         (invocation.runs.documents(run), stack.key(), &invocation.settings.account);
@@ -38,7 +40,7 @@ pub(crate) async fn stack(
     let begun =
         async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
     let revisions = invocation.state.revisions(&key);
-    let (inputs, (stored, changes), begun, fetched) = futures::try_join!(
+    let (mut inputs, (stored, changes), begun, fetched) = futures::try_join!(
         Box::pin(documents.inputs(config, &key)),
         Box::pin(stored_records(invocation, run, &key, stack.journal)),
         begun,
@@ -58,6 +60,10 @@ pub(crate) async fn stack(
         (None, None) => placeholder_stack_id(account, &key),
     };
     let new = Record::new(&key);
+    if let Some(restoration) = &mut inputs.config.restoration {
+        restoration.undo_values(found.root.as_ref().unwrap_or(&new), &mut lookups);
+        Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
+    }
     let bound =
         invocation.lookups.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, (account, &run.execution));
@@ -89,6 +95,7 @@ pub(crate) async fn plan(
     for step in planned.plan.applies.iter_mut().filter(|step| removes_accepted_items(step)) {
         leave_to_others(step, others.listed().await?);
     }
+    Box::pin(retained::take_back(invocation, stack, &mut planned.plan)).await?;
     Ok(planned)
 }
 

@@ -9,6 +9,7 @@
 mod accounts;
 mod adopt;
 mod adopted_outputs;
+mod alarms;
 mod approval;
 mod assets;
 mod bootstrap;

@@ -8,6 +8,7 @@ use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
 use crate::adopt::{adopt, deploy_with_cloudformation, status};
+use crate::lifecycle::resources::table;
 use crate::nested::{family, nested};
 use crate::single_resource_stacks::{alias_without_deployer, single_resource_stacks};
 
@@ -280,10 +281,11 @@ fn a_release_that_was_interrupted_goes_on_and_takes_producers_first() {
 fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() {
     let world = world();
     let stays = || App::from(producer("HalfReleasedStays", &[]));
-    world
-        .deploy_with(stays().stack(producer("HalfReleased", &[])), json!({ "appName": "half-released" }))
-        .output();
+    let half = Stack::with("HalfReleased", &json!({ "T": table("id") }));
+    world.deploy_with(stays().stack(half), json!({ "appName": "half-released" })).output();
+    let name = world.physical_id("HalfReleased", "T");
     interrupt(&world, Rule::on("states", "StartExecution"), &["HalfReleased", "--yes"]);
+    assert_eq!(status(world.aws.api(), "HalfReleased").as_deref(), Some("IMPORT_COMPLETE"));
 
     let prune = || world.deploy_with(stays(), json!({ "appName": "half-released", "prune": true }));
     prune().refused("DeployedByCloudFormation");
@@ -293,5 +295,5 @@ fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() 
         .refused("DeployedByCloudFormation");
     let (succeeded, said) = release(&world, &["HalfReleased", "--yes"]);
     assert!(succeeded, "{said}");
-    assert_eq!((prune().word(), world.queues("HalfReleased")), ("unchanged".to_owned(), 1));
+    assert!(prune().word() == "unchanged" && world.aws.api().table(&name).unwrap().is_some());
 }

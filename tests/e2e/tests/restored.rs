@@ -13,7 +13,7 @@ pub fn queue() -> Value {
     json!({ "Type": QUEUE })
 }
 
-fn retained(mut resource: Value) -> Value {
+pub fn retained(mut resource: Value) -> Value {
     resource["DeletionPolicy"] = json!("Retain");
     resource["UpdateReplacePolicy"] = json!("Retain");
     resource
@@ -66,30 +66,31 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
     run(api, &["rollback", "--to", replaced.name(), "--yes"]).shows("deployed");
     assert_eq!(world.held("RestoredKey"), second);
     api.json(Json::DynamoDb, "DeleteTable", &json!({ "TableName": first })).unwrap();
-    run(api, &["rollback", "RestoredKey", "--yes"]).shows("has been deleted since");
+    run(api, &["rollback", "RestoredKey", "--dry-run"]).shows("is created empty");
+    run(api, &["rollback", "RestoredKey", "--yes"]).shows("deployed");
     assert!(![first, second].contains(&world.held("RestoredKey")));
 }
 
 #[test]
 fn a_retained_queue_returns_with_the_properties_of_the_release() {
     let world = world();
-    let with = |seconds: u32| {
-        let queue = retained(json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": seconds } }));
+    let with = |properties: Value| {
+        let queue = retained(json!({ "Type": QUEUE, "Properties": properties }));
         stack("RestoredQueue", &json!("x"), &json!({ "Q": queue, "Lost": self::queue() }))
     };
-    let first = world.deploy(with(31));
+    let first = world.deploy(with(json!({ "VisibilityTimeout": 31 })));
     let url = mark(&world, "RestoredQueue", "Q");
-    world.deploy(with(32));
+    world.deploy(with(json!({ "VisibilityTimeout": 32, "DelaySeconds": 7 })));
     world.deploy(stack("RestoredQueue", &json!("x"), &json!({})));
 
     let api = world.aws.api();
     let plan = run(api, &["rollback", "--to", first.name(), "--dry-run"]).shows("returns with its data");
     assert!(plan.contains("is created empty"), "{plan}");
     run(api, &["rollback", "--to", first.name(), "--yes"]).shows("deployed");
-    let asked = json!({ "QueueUrl": url, "AttributeNames": ["VisibilityTimeout"] });
+    let asked = json!({ "QueueUrl": url, "AttributeNames": ["VisibilityTimeout", "DelaySeconds"] });
     assert_eq!(
-        api.json(Json::Sqs, "GetQueueAttributes", &asked).unwrap()["Attributes"]["VisibilityTimeout"],
-        "31"
+        api.json(Json::Sqs, "GetQueueAttributes", &asked).unwrap()["Attributes"],
+        json!({ "VisibilityTimeout": "31", "DelaySeconds": "0" })
     );
     assert!(has_marker(&world, "RestoredQueue", "Q", &url));
 }
@@ -189,4 +190,68 @@ fn a_pruned_stack_comes_back_with_what_was_retained_or_has_moved() {
     assert_ne!(world.physical_id("RestoredPruned", "Lost"), lost);
     assert_eq!(world.record("RestoredPruned")["deploy"]["app"]["name"], "restored");
     world.check_removed("RestoredNext");
+}
+
+#[test]
+fn a_queue_of_somebody_else_does_not_return_under_a_retained_name() {
+    let world = world();
+    let api = world.aws.api();
+    let named = retained(json!({ "Type": QUEUE, "Properties": { "QueueName": "restored-strange" } }));
+    world.deploy(stack("RestoredStrange", &json!("one"), &json!({ "Q": named })));
+    let url = world.physical_id("RestoredStrange", "Q");
+    world.deploy(stack("RestoredStrange", &json!("two"), &json!({})));
+    api.json(Json::Sqs, "DeleteQueue", &json!({ "QueueUrl": url })).unwrap();
+    api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "restored-strange" })).unwrap();
+
+    run(api, &["rollback", "RestoredStrange", "--yes"]).refuses("lacks the tag of its create");
+    assert!(world.queue_lives(&url) && world.held("RestoredStrange") == "two");
+}
+
+#[test]
+fn a_retained_queue_returns_from_a_stack_that_has_been_destroyed() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |in_a: Value, in_b: Value| {
+        App::from(stack("RestoredHome", &json!("a"), &in_a)).stack(stack("RestoredGone", &json!("b"), &in_b))
+    };
+    let resources = || json!({ "Q": retained(queue()) });
+    world.deploy(app(resources(), json!({})));
+    let url = mark(&world, "RestoredHome", "Q");
+    world.deploy_with(app(json!({}), resources()), json!({ "moveResources": "auto" })).output();
+    run(api, &["destroy", "RestoredGone", "--yes"]).shows("destroyed");
+
+    run(api, &["rollback", "RestoredHome", "--yes"]).shows("deployed");
+    assert!(has_marker(&world, "RestoredHome", "Q", &url));
+}
+
+#[test]
+fn a_retained_policy_is_written_anew() {
+    let world = world();
+    let api = world.aws.api();
+    let statement =
+        json!({ "Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*" });
+    let policy = json!({ "Type": "AWS::SQS::QueuePolicy",
+        "Properties": { "Queues": [{ "Ref": "Q" }], "PolicyDocument": { "Statement": [statement] } } });
+    world.deploy(stack(
+        "RestoredPolicy",
+        &json!("one"),
+        &json!({ "Q": queue(), "Policy": retained(policy) }),
+    ));
+    world.deploy(stack("RestoredPolicy", &json!("two"), &json!({ "Q": queue() })));
+    run(api, &["rollback", "RestoredPolicy", "--yes"]).shows("deployed");
+    assert_eq!(world.held("RestoredPolicy"), "one");
+}
+
+#[test]
+fn a_search_for_secrets_cleans_the_retained_resources_in_the_history() {
+    let world = world();
+    let api = world.aws.api();
+    let plain = "restored-Pl41n-s3cret-v4lue";
+    let secret = json!({ "Name": "restored-secret", "SecretString": plain });
+    api.json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let reference = json!("{{resolve:secretsmanager:restored-secret}}");
+    world.deploy(stack("RestoredSecret", &reference, &json!({ "Leak": retained(setting(&json!(plain))) })));
+    world.deploy(stack("RestoredSecret", &reference, &json!({})));
+    assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": ["RestoredSecret"] })).word(), "cleaned");
+    assert_eq!(world.find(plain), [""; 0]);
 }

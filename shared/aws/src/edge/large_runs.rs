@@ -65,7 +65,8 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     roster.note(results)?;
     let before = watch.then(|| roster.clone());
     let (phase, mut items) = roster.next_wave(phase, invocation.settings.stacks_per_wave);
-    if let Some(before) = before.filter(|_| phase == Pass::CleanUp && !items.is_empty()) {
+    // After an alarm that has interrupted an apply, the rollback starts even if no stack waits for its clean-up.
+    if let Some(before) = before.filter(|_| phase == Pass::CleanUp && (holds_back || !items.is_empty())) {
         return Ok(
             json!({ "run": write(invocation, run, &before).await?, "phase": Pass::Deploy, "items": [], "watch": true }),
         );

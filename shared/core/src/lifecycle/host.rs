@@ -48,6 +48,9 @@ pub trait Host {
 
     fn provider(&self, kind: ProviderKind) -> &dyn Provider;
 
+    /// Fails if an alarm that the deploy watches has gone off. It need not ask each time.
+    fn check_alarms(&self) -> Pending<'_, Result<()>>;
+
     /// Waits until a provider may get a further call for a type (rule P7).
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()>;
 

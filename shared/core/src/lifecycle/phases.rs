@@ -137,10 +137,15 @@ impl Engine<'_> {
             restoration: options.restoration,
             run: options.execution.rsplit(':').next().unwrap_or_default(),
         };
+        self.host.check_alarms().await?;
         deploy.complete_snapshots().await?;
         let steps =
             plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
-        let end = self.run(OtherSteps::Stop, steps, async |id| deploy.apply(plan.step(id)?).await).await?;
+        let apply = async |id: &str| {
+            self.host.check_alarms().await?;
+            deploy.apply(plan.step(id)?).await
+        };
+        let end = self.run(OtherSteps::Stop, steps, apply).await?;
         // This checks that the outputs can be published, and reads attributes that only they use.
         for (path, _) in tree.stacks().filter(|_| end == End::Done) {
             deploy.evaluate(|known| tree.outputs(path, known)).await?;

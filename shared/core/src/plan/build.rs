@@ -12,7 +12,9 @@ use super::deletes::{deletes_in, deletion_policy};
 use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
-use super::restoration::{Earlier, ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
+use super::restoration::{
+    ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits, warning_of_kept,
+};
 use super::snapshots::{Capture, Freshness};
 use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
 use super::{
@@ -72,7 +74,7 @@ pub fn build_restoring(
         recreate,
         restoration,
         pins: Pins { tree, needs: &own, record },
-        pin_warnings: RefCell::default(),
+        warnings: RefCell::default(),
         schemas: RefCell::default(),
     };
     let key = &tree.stack("")?.key;
@@ -107,7 +109,7 @@ pub fn build_restoring(
         }
     }
     Error::all(errors)?;
-    warnings.extend(planner.pin_warnings.take());
+    warnings.extend(planner.warnings.take());
 
     let ids: HashSet<String> = applies.iter().map(|step| step.id.clone()).collect();
     for step in &mut applies {
@@ -154,9 +156,18 @@ pub(super) struct Planner<'p> {
     recreate: &'p [String],
     restoration: Option<&'p Restoration>,
     pins: Pins<'p>,
-    /// The warnings about pinned snapshots that stay although their sources have changed.
-    pin_warnings: RefCell<Vec<String>>,
+    /// The warnings about resources that stay although they no longer fit.
+    warnings: RefCell<Vec<String>>,
     schemas: RefCell<HashMap<String, Rc<TypeSchema>>>,
+}
+
+/// What a rollback gives a logical id back.
+enum Return<'r> {
+    Nothing,
+    /// An earlier resource, which gets the properties of the template.
+    Fitting(&'r ResourceState),
+    /// The resource of the release, which no update could give these properties.
+    AsItWas(&'r ResourceState),
 }
 
 /// What a step does, and why.
@@ -258,8 +269,20 @@ impl Planner<'_> {
         }
 
         let change = PropertyChange { provider, schema, before: &before, desired: &desired };
-        if let Some(earlier) = self.returning(id, change, is_certain)? {
-            return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
+        match self.returning(id, change, is_certain)? {
+            Return::Fitting(earlier) => {
+                return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
+            }
+            Return::AsItWas(kept) => {
+                self.warnings.borrow_mut().push(warning_of_kept(id, kept));
+                if state.is_some_and(|state| state.is_same_resource(kept)) {
+                    return Ok(None);
+                }
+                return self
+                    .restoring_step(id, resource, provider, kept.properties().clone(), kept)
+                    .map(Some);
+            }
+            Return::Nothing => {}
         }
         let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
@@ -306,32 +329,30 @@ impl Planner<'_> {
         Ok(Some(Step { repoints, may_replace, ..step }))
     }
 
-    /// Returns the resource that a rollback gives a logical id back. `is_certain` says that all desired values are known.
-    fn returning(
-        &self,
-        id: &str,
-        change: PropertyChange<'_>,
-        is_certain: bool,
-    ) -> Result<Option<&ResourceState>> {
-        let Some(restoration) = self.restoration else { return Ok(None) };
-        let misfit = |state: &ResourceState| match (PropertyChange { before: state.properties(), ..change })
-            .required()
-        {
-            RequiredChange::Replace { because } if is_certain => Some(no_longer_fits(state, &because)),
-            _ => None,
+    /// Says what a rollback gives a logical id back. `is_certain` says that all desired values are known.
+    fn returning(&self, id: &str, change: PropertyChange<'_>, is_certain: bool) -> Result<Return<'_>> {
+        let Some(restoration) = self.restoration else { return Ok(Return::Nothing) };
+        let refusal = |error: Error| {
+            if holds_data(&change.schema.type_name) { Err(error) } else { Ok(Return::Nothing) }
         };
-        let current = self.record.view(id).filter(|state| restoration.has(id, state));
-        let (returning, obstacle) = match restoration.earlier(id, self.record) {
-            None => (None, current.and_then(misfit)),
-            Some(earlier) if earlier.state().resource_type() != change.schema.type_name => (None, None),
-            Some(earlier) if !earlier.can_return() => (None, Some(cannot_return(earlier.state()))),
-            Some(Earlier::Pending(_, state)) => (Some(state), misfit(state)),
-            Some(Earlier::Retained(state)) => (Some(state), None),
+        let (state, if_it_fits) = match restoration.earlier(id, self.record) {
+            None => match self.record.view(id).filter(|state| restoration.has(id, state)) {
+                Some(current) => (current, Return::Nothing),
+                None => return Ok(Return::Nothing),
+            },
+            Some(earlier) if earlier.state().resource_type() != change.schema.type_name => {
+                return Ok(Return::Nothing);
+            }
+            Some(earlier) if !earlier.can_return() => return refusal(cannot_return(earlier.state())),
+            Some(earlier) if !earlier.has_properties() => return Ok(Return::Fitting(earlier.state())),
+            Some(earlier) => (earlier.state(), Return::Fitting(earlier.state())),
         };
-        match obstacle {
-            Some(error) if holds_data(&change.schema.type_name) => Err(error),
-            Some(_) => Ok(None),
-            None => Ok(returning),
+        match (PropertyChange { before: state.properties(), ..change }).required() {
+            RequiredChange::Replace { .. } if is_certain && restoration.keeps_as_it_was(id, state) => {
+                Ok(Return::AsItWas(state))
+            }
+            RequiredChange::Replace { because } if is_certain => refusal(no_longer_fits(state, &because)),
+            _ => Ok(if_it_fits),
         }
     }
 
@@ -371,7 +392,7 @@ impl Planner<'_> {
         if let Freshness::Outdated(source) = freshness
             && !is_replaced()
         {
-            self.pin_warnings.borrow_mut().push(pin.warning(id, &source));
+            self.warnings.borrow_mut().push(pin.warning(id, &source));
         }
         None
     }

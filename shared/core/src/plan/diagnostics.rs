@@ -63,6 +63,8 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
 #[derive(Clone, Debug)]
 pub struct FixedName<'p> {
     pub step: &'p Step,
+    /// The property that has the name.
+    pub property: String,
     pub name: String,
     /// The identifier under which Cloud Control would find a resource of this name.
     pub identifier: String,
@@ -75,6 +77,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
         let (schema, facts) = (schema::lookup(&step.type_name)?, facts(&step.type_name));
         let is_new = step.provisioner.refuses_duplicates()
             && matches!(step.operation, Operation::Create | Operation::Replace)
+            && step.restores.is_none()
             && !facts.is_attachment
             && waiting.iter().all(|left| left.logical_id != step.logical_id);
         let (property, name) = match &schema.name {
@@ -94,7 +97,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
         };
         let is_known = !identifier.contains("(known after");
         let is_needed = is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept);
-        is_needed.then_some(FixedName { step, name, identifier })
+        is_needed.then(|| FixedName { step, property: property.to_owned(), name, identifier })
     };
     plan.applies.iter().filter_map(of_step).collect()
 }

@@ -34,6 +34,7 @@ pub mod snapshots;
 mod tags;
 #[cfg(test)]
 mod tests;
+pub mod undone_creates;
 mod validation;
 
 use std::collections::BTreeMap;
@@ -239,6 +240,8 @@ pub struct Plan {
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
     pub retired: RetiredExports,
+    /// The resources that a rollback has retained, and that steps take back instead of creating them.
+    pub undone_creates: undone_creates::UndoneCreates,
     /// Whether a stack before this one may just have changed permissions (rule P25).
     pub follows_permissions: bool,
     /// Whether the deletes wait for the stacks that read from this one or depend on it (rule G13).
@@ -268,6 +271,7 @@ impl Plan {
             moved: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),
+            undone_creates: BTreeMap::new(),
             follows_permissions: false,
             awaits_dependents: false,
             warnings: Vec::new(),

@@ -7,15 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use super::ownership::Remnant;
 use super::provenance::fingerprint;
-use super::{Operation, Phase, Step, companions};
+use super::{
+    Operation, Phase, PropertyChange, RequiredChange, Step, companions, comparable, with_stack_tags,
+};
 use crate::error::{Code, Error};
 use crate::input::options::is_default;
-use crate::provider::{Subject, choose};
+use crate::provider::{Subject, choose, schema_of};
 use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::Moment;
-use crate::state::tree::NESTED;
+use crate::schema;
+use crate::state::tree::{NESTED, parts};
 use crate::state::{Origin, Record, ResourceState};
-use crate::template::DeletionPolicy;
+use crate::template::{DeletionPolicy, Lookups, StackTree, ValueSources};
 
 /// What [`Step::why`] says of a resource that makes room for the one of the release.
 pub(super) const ROLLBACK: &str = "the rollback";
@@ -58,7 +61,7 @@ pub fn release_of(record: &Record) -> Option<ReleasedResources> {
 pub struct Restoration {
     pub moment: Moment,
     pub resources: ReleasedResources,
-    /// By id, the resources of the release that have left the records and stayed in AWS. They have no values.
+    /// By id, the resources of the release that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
     pub retained: BTreeMap<String, ResourceState>,
     /// The identities of the resources without an origin on record that an undone run has created.
@@ -67,6 +70,9 @@ pub struct Restoration {
     /// Whether resources of the rollback may have to move between its stacks.
     #[serde(skip_serializing_if = "is_default")]
     pub has_moves: bool,
+    /// Whether an alarm has started the rollback. Nothing of the release has been deleted then, so its earlier values are still good.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_after_alarm: bool,
 }
 
 /// Where a resource of the release is that its logical id does not have now.
@@ -84,13 +90,25 @@ impl<'e> Earlier<'e> {
         }
     }
 
-    /// Whether cdkd can take the resource into use again. Snapshots follow their sources, and attachments are written anew.
+    /// Whether its state says which properties it has. An input, or an entry of an earlier release of cdkd, gives only its id.
+    pub fn has_properties(self) -> bool {
+        matches!(self, Self::Pending(..)) || self.state().provisioned_by().is_some()
+    }
+
+    /// Whether cdkd can take the resource into use again. Snapshots follow their sources, and an attachment that waits for its delete
+    /// is written anew. One that was retained would be in the way of that.
     pub fn can_return(self) -> bool {
-        let state = self.state();
-        let type_name = state.resource_type();
-        choose(Subject::Existing(state)).can_import()
-            && snapshot(type_name).is_none()
-            && !facts(type_name).is_attachment
+        let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
+        if choose(Subject::Existing(self.state())).has_parts() {
+            return is_known_and_retained;
+        }
+        self.can_be_read() && (is_known_and_retained || !facts(self.state().resource_type()).is_attachment)
+    }
+
+    /// Whether one read tells if the resource still exists, and what has changed in it.
+    pub fn can_be_read(self) -> bool {
+        let (type_name, provider) = (self.state().resource_type(), choose(Subject::Existing(self.state())));
+        provider.can_import() && provider.can_read_type(type_name) && snapshot(type_name).is_none()
     }
 }
 
@@ -117,6 +135,39 @@ impl Restoration {
         let retained = self.retained.get(id)?;
         let is_back = record.view(id).is_some_and(|state| state.has_same_id(retained));
         (!is_back).then_some(Earlier::Retained(retained))
+    }
+
+    /// After an alarm, lets the lookups give the values of SSM parameters that the stack had before.
+    pub fn undo_values(&self, record: &Record, lookups: &mut Lookups) {
+        if let Some(values) = record.deploy().and_then(|deploy| deploy.ssm).filter(|_| self.is_after_alarm) {
+            values.undo(&self.moment.run, lookups);
+        }
+    }
+
+    /// Whether a resource stays as it was even if today's value of an import needs another one. The next deploy replaces it then.
+    pub fn keeps_as_it_was(&self, id: &str, state: &ResourceState) -> bool {
+        self.is_after_alarm && holds_data(state.resource_type()) && self.has(id, state)
+    }
+
+    /// Returns the ids of the resources that have [stayed as they were](Self::keeps_as_it_was), and so still hold earlier values.
+    pub fn kept_as_they_were(
+        &self,
+        tree: &StackTree<'_>,
+        record: &Record,
+        known: ValueSources<'_>,
+    ) -> Vec<String> {
+        let is_unfit = |id: &str, state: &ResourceState| {
+            let (schema, node) = (schema_of(state.resource_type()).ok()?, tree.properties(id, known).ok()?);
+            let before = comparable(state, &node);
+            let mut desired =
+                with_stack_tags(&schema, node.into_preview(), &tree.tags(parts(id).0, known).ok()?);
+            schema::coerce(&schema, &mut desired);
+            let provider = choose(Subject::Existing(state));
+            let change = PropertyChange { provider, schema: &schema, before: &before, desired: &desired };
+            Some(matches!(change.required(), RequiredChange::Replace { .. }))
+        };
+        let kept = record.resources().filter(|(id, state)| self.keeps_as_it_was(id, state));
+        kept.filter(|(id, state)| is_unfit(id, state).unwrap_or(true)).map(|(id, _)| id.to_owned()).collect()
     }
 
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
@@ -200,6 +251,13 @@ pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
             step.operation = Operation::Note;
         }
     }
+}
+
+pub(super) fn warning_of_kept(id: &str, state: &ResourceState) -> String {
+    format!(
+        "`{id}` keeps `{}` as it was; the next deploy replaces it, because a value that it reads from outside of the stack has changed",
+        state.physical_id()
+    )
 }
 
 /// Returns the error for a resource with data that the release had, and that does not fit what its template says today.

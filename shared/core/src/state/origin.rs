@@ -30,21 +30,4 @@ impl ResourceState {
     pub fn is_imported(&self) -> bool {
         matches!(self.origin(), Some(Origin::Import { .. }))
     }
-
-    /// Returns only what it takes to find the resource again and to prove whose it is. That has no value of a property.
-    #[must_use]
-    pub fn without_values(&self) -> Self {
-        let mut bare = Self::new(self.resource_type(), self.physical_id());
-        if let Some(form) = self.provisioned_by() {
-            bare.set_provisioned_by(form.clone());
-        }
-        let known = self.own();
-        bare.change_own(|own| {
-            own.generation.clone_from(&known.generation);
-            own.token.clone_from(&known.token);
-            own.stack.clone_from(&known.stack);
-            own.origin.clone_from(&known.origin);
-        });
-        bare
-    }
 }

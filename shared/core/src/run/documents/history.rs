@@ -11,8 +11,10 @@ use crate::error::Result;
 use crate::format::Format;
 use crate::input::options::is_default;
 use crate::name::RecordKey;
+use crate::plan::ownership::has_generated_id;
 use crate::plan::restoration::{ReleasedResources, identity_of, release_of};
-use crate::plan::{Operation, Plan, Step, deleted_with_parent};
+use crate::plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
+use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, Occasion};
 use crate::run::plan::StackReason;
 use crate::run::queue::roster::STACKS_PER_WAVE;
@@ -82,9 +84,15 @@ impl Format for StoredEntry {
 #[serde(rename_all = "camelCase")]
 pub enum Removal {
     Deleted,
-    /// It stays in AWS. The resource state has no values.
+    /// It stays in AWS, with this resource state.
     Retained(Box<ResourceState>),
-    Moved(ResourceLocation),
+    Moved {
+        #[serde(flatten)]
+        to: ResourceLocation,
+        /// Its resource state, if it has data that a destroy of its new stack may leave in AWS.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        state: Option<Box<ResourceState>>,
+    },
 }
 
 impl Entry {
@@ -95,6 +103,14 @@ impl Entry {
 }
 
 impl StoredEntry {
+    /// Returns the resources that were to leave the stack and stay in AWS.
+    pub fn retained(&self) -> impl Iterator<Item = &ResourceState> {
+        self.removed.values().filter_map(|removal| match removal {
+            Removal::Retained(state) => Some(&**state),
+            _ => None,
+        })
+    }
+
     /// Whether a plan gives a stack another revision, or changes its resources.
     ///
     /// # Errors
@@ -133,8 +149,10 @@ impl StoredEntry {
             let state = step.before.as_ref().filter(|_| step.removes() || step.lets_go())?;
             let stays = (step.operation == Operation::Retain || step.retains()) && !is_lost(step);
             let removal = match state.destination() {
-                Some(to) => Removal::Moved(to),
-                None if stays => Removal::Retained(Box::new(state.without_values())),
+                Some(to) => {
+                    Removal::Moved { to, state: may_outlive_stack(state).then(|| Box::new(state.clone())) }
+                }
+                None if stays => Removal::Retained(Box::new(state.clone())),
                 None => Removal::Deleted,
             };
             Some((identity_of(state), removal))
@@ -165,6 +183,11 @@ impl StoredEntry {
             stored,
         )))
     }
+}
+
+/// Whether a resource with data could be found again after its stack is gone, without mistaking a later one of its name for it.
+fn may_outlive_stack(state: &ResourceState) -> bool {
+    holds_data(state.resource_type()) && (!is_deleted(state) || has_generated_id(state))
 }
 
 fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {

@@ -22,6 +22,7 @@ use crate::revision::EncodedRevision;
 use crate::run::planning::stack::BoundStack;
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
+use crate::state::ssm_values::SsmValues;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
@@ -36,7 +37,8 @@ pub struct Evaluation {
     pub left_over: bool,
     /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
     leftovers: BTreeSet<String>,
-    /// The same for the snapshots that still show an earlier state of their sources, with the values that these had then.
+    /// The same for the snapshots that still show an earlier state of their sources, and for what an alarm has kept as it was. They have
+    /// earlier values of imports.
     captured: BTreeSet<String>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
@@ -46,6 +48,8 @@ pub struct Evaluation {
     resources: ReleasedResources,
     /// Whether the run is a rollback.
     goes_back: bool,
+    /// The name of the run, if it watches alarms.
+    pub watching_run: Option<String>,
     /// What the stack is deployed from. It has to be stored before the records are.
     pub revision: Option<EncodedRevision>,
 }
@@ -69,13 +73,8 @@ impl Evaluation {
     ) -> Self {
         let left = record.resources().filter(|(id, _)| !wanted(id)).chain(record.pending_states());
         let first = left.flat_map(|(id, state)| state.dependency_ids().chain([id])).map(str::to_owned);
-        let sources = |id: &String| {
-            let needs = record.view(id).into_iter().flat_map(ResourceState::dependency_ids);
-            needs.chain(ancestors(id)).map(str::to_owned).collect()
-        };
-        let leftovers: BTreeSet<String> = reachable(first, sources).into_iter().collect();
-        let outdated = snapshots::outdated(record).map(str::to_owned);
-        let captured = reachable(outdated, sources).into_iter().collect();
+        let leftovers = with_sources(record, first);
+        let captured = with_sources(record, snapshots::outdated(record).map(str::to_owned));
         let pending = record.pending_states().map(|(id, _)| Deploy::pending_id(id));
         let unwanted = record.ids().filter(|id| !wanted(id)).map(str::to_owned).chain(pending).collect();
         Self {
@@ -87,6 +86,7 @@ impl Evaluation {
             unwanted,
             resources: released_resources(record, wanted),
             goes_back: false,
+            watching_run: None,
             revision: None,
         }
     }
@@ -137,12 +137,16 @@ impl Evaluation {
         let adopted =
             bound.inputs.config.existing.keys().filter_map(|id| record.view(id)).map(fingerprint).collect();
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
-        Ok(Self {
+        let restoration = bound.inputs.config.restoration.as_ref();
+        let mut evaluation = Self {
             adopted,
-            goes_back: bound.inputs.config.restoration.is_some(),
+            goes_back: restoration.is_some(),
             revision: Some(revision.encode()),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
-        })
+        };
+        let unfit = restoration.map(|it| it.kept_as_they_were(tree, record, known)).unwrap_or_default();
+        evaluation.captured.extend(with_sources(record, unfit));
+        Ok(evaluation)
     }
 
     /// Returns the revision, unless it is stored already. `earlier` is the one that the record has named before this run.
@@ -162,6 +166,15 @@ impl Evaluation {
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
         self.stacks.values().flat_map(|stack| &stack.published.warnings)
     }
+}
+
+/// Returns these ids, those of the nested stacks around them, and those of all that they were built on.
+fn with_sources(record: &Record, ids: impl IntoIterator<Item = String>) -> BTreeSet<String> {
+    let sources = |id: &String| {
+        let needs = record.view(id).into_iter().flat_map(ResourceState::dependency_ids);
+        needs.chain(ancestors(id)).map(str::to_owned).collect()
+    };
+    reachable(ids, sources).into_iter().collect()
 }
 
 /// Updates the records after the apply. The new outputs become visible, and held exports stay.
@@ -297,9 +310,15 @@ pub(crate) fn record_deploy(
         if path.is_empty() && lists_resources {
             resources.extend(evaluation.resources.iter().map(|(id, it)| (id.clone(), it.as_str().into())));
         }
+        let ssm = if path.is_empty() && (plan.has_steps() || plan.publishes) {
+            SsmValues::after(before.ssm, &plan.lookups.ssm_values(), evaluation.watching_run.as_deref())
+        } else {
+            before.ssm
+        };
         record.set_deploy(&Deploy {
             held_exports,
             resources,
+            ssm,
             deployed: deployed || before.deployed,
             // Until the deploy has succeeded, the stack may still be built on the values of the last one.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },

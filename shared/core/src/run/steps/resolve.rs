@@ -12,6 +12,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::Result;
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
+use crate::plan::undone_creates::UndoneCreates;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
@@ -67,6 +68,8 @@ pub struct PlanDocument {
     pub proxy: Option<ProxyPlan>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
+    #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
+    pub undone_creates: UndoneCreates,
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
@@ -113,6 +116,7 @@ impl PlanDocument {
             replaced: plan.replaced,
             untraced: plan.untraced,
             inferred: plan.inferred,
+            undone_creates: plan.undone_creates,
             moved: plan.moved,
             proxy: plan.proxy,
             retired: plan.retired,
@@ -141,6 +145,7 @@ impl PlanDocument {
             replaced: self.replaced,
             untraced: self.untraced,
             inferred: self.inferred,
+            undone_creates: self.undone_creates,
             moved: self.moved,
             proxy: self.proxy,
             retired: self.retired,

@@ -1,4 +1,5 @@
-//! `watch` looks at the alarms of a deploy after its stacks are deployed, and before anything is deleted.
+//! `watch` looks at the alarms of a deploy after its stacks are deployed, and before anything is deleted. An alarm also interrupts an
+//! apply, and `watch` then starts the rollback of the other stacks.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -33,7 +34,12 @@ impl Trouble {
         )
     }
 
-    /// Returns the error of a deploy whose stacks are deployed. `rollback` is the execution that undoes it, if there is one.
+    /// Returns the error of a stack whose apply is interrupted.
+    pub fn during_apply(&self) -> Error {
+        Error::new(Code::AlarmTriggered, format!("{self}, so the deploy is interrupted"))
+    }
+
+    /// Returns the error of a deploy whose stacks are deployed or interrupted. `rollback` is the execution that undoes it, if there is one.
     pub fn after_deploy(&self, options: &Options, rollback: Option<&str>) -> Error {
         let Some(execution) = rollback else {
             let flag =

@@ -42,9 +42,10 @@ pub fn restorations(
             let resources = past.resources(&key.stack, stack);
             let mut restoration = Restoration {
                 moment: moment.clone(),
-                retained: past.retained(&key.stack, &resources),
+                retained: past.retained(&key.stack, &resources, log),
                 created: past.created(&key.stack),
                 has_moves,
+                is_after_alarm: false,
                 resources,
             };
             take_given(&mut restoration, stack, given.get(key), &moment.run);
@@ -215,16 +216,31 @@ impl<'p> Past<'p> {
     /// more than its move.
     fn removal(&self, identity: &str) -> Option<&'p Removal> {
         let all = || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
-        all().find(|removal| !matches!(removal, Removal::Moved(to) if self.stacks.contains_key(&to.stack)))
+        all().find(
+            |removal| !matches!(removal, Removal::Moved { to, .. } if self.stacks.contains_key(&to.stack)),
+        )
+    }
+
+    fn has_history(&self, name: &StackName, log: &Log) -> bool {
+        log.histories.contains_key(&RecordKey::new(name.clone(), self.region.clone()))
     }
 
     /// Returns the resources of the release that have left the records and stayed in AWS, by their ids.
-    fn retained(&self, name: &StackName, resources: &ReleasedResources) -> BTreeMap<String, ResourceState> {
+    fn retained(
+        &self,
+        name: &StackName,
+        resources: &ReleasedResources,
+        log: &Log,
+    ) -> BTreeMap<String, ResourceState> {
         let mut retained = BTreeMap::new();
         for (id, identity) in resources.iter().filter(|(_, identity)| !self.owned.contains(*identity)) {
-            if let Some(Removal::Retained(state)) = self.removal(identity) {
-                retained.insert(id.clone(), (**state).clone());
-            }
+            let state = match self.removal(identity) {
+                Some(Removal::Retained(state)) => state,
+                // The destroy of its new stack has left no trace of what became of it, so the plan looks for it.
+                Some(Removal::Moved { to, state: Some(state) }) if !self.has_history(&to.stack, log) => state,
+                _ => continue,
+            };
+            retained.insert(id.clone(), (**state).clone());
         }
         let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
             return retained;
@@ -254,13 +270,11 @@ impl<'p> Past<'p> {
         for (id, identity) in
             restoration.resources.iter().filter(|(_, identity)| !self.owned.contains(*identity))
         {
-            let Some(Removal::Moved(to)) = self.removal(identity) else { continue };
+            let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
             let is_attachment = |stack: &&Returning| {
                 stack.earlier_type(id).is_some_and(|type_name| facts(type_name).is_attachment)
             };
-            let still_exists =
-                log.histories.contains_key(&RecordKey::new(to.stack.clone(), self.region.clone()));
-            if still_exists
+            if self.has_history(&to.stack, log)
                 && !restoration.retained.contains_key(id)
                 && !self.stacks.get(name).is_some_and(is_attachment)
             {

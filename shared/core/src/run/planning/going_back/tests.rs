@@ -279,7 +279,7 @@ fn a_resource_of_the_release_is_found_wherever_it_has_gone() {
         let undone: Vec<Value> = removals.iter().cloned().map(entry).collect();
         restoration(&[stack("A", &["X"], &[("X", "second")], &undone)], &Given::new())
     };
-    let retained = json!({ "retained": queue("first").without_values() });
+    let retained = json!({ "retained": queue("first") });
     assert_eq!(
         of(std::slice::from_ref(&retained)).unwrap().retained["X"].physical_id(),
         queue("first").physical_id()

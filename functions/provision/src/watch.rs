@@ -1,0 +1,48 @@
+//! Looks at the alarms of a deploy between the steps of an apply.
+
+use std::cell::Cell;
+
+use cdkd_aws::clients::alarms;
+use cdkd_aws::settings;
+use cdkd_aws::store::stack::Session;
+use cdkd_core::Result;
+use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::steps::watch::Trouble;
+
+/// The shortest time between two looks of an invocation, in milliseconds.
+const PAUSE: i64 = 10_000;
+
+pub(crate) struct Watch<'s> {
+    session: &'s Session,
+    triggers: Option<RollbackTriggers>,
+    next_look: Cell<i64>,
+}
+
+impl<'s> Watch<'s> {
+    pub const fn new(session: &'s Session, triggers: Option<RollbackTriggers>) -> Self {
+        Self { session, triggers, next_look: Cell::new(0) }
+    }
+
+    /// Fails if an alarm has gone off. A look that fails interrupts nothing, because the one after the apply reads the whole history.
+    pub async fn check(&self) -> Result<()> {
+        let now = settings::now();
+        let Some(triggers) = self.triggers.as_ref().filter(|_| now >= self.next_look.get()) else {
+            return Ok(());
+        };
+        self.next_look.set(now + PAUSE);
+        match Box::pin(self.look(triggers)).await {
+            Ok(trouble) => trouble.map_or(Ok(()), |trouble| Err(trouble.during_apply())),
+            Err(error) => {
+                tracing::warn!(error = error.message(), "the alarms could not be read");
+                Ok(())
+            }
+        }
+    }
+
+    async fn look(&self, triggers: &RollbackTriggers) -> Result<Option<Trouble>> {
+        let Session { invocation, run, .. } = self.session;
+        let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
+        alarms::trouble(invocation, triggers, prepared.watched_since).await
+    }
+}

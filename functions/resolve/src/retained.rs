@@ -1,0 +1,50 @@
+//! Finds out which resources that have left the records a plan can take back.
+
+use cdkd_aws::Invocation;
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Plan;
+use cdkd_core::plan::restoration::{Earlier, Restoration};
+use cdkd_core::plan::undone_creates::retained_under;
+use cdkd_core::provider::identifiers;
+use cdkd_core::revision::history::Occasion;
+use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::state::ResourceState;
+use cdkd_core::{Error, Result};
+
+use crate::each;
+
+/// Takes the retained resources out of a restoration that have been deleted since. If a read fails, the apply finds out.
+pub(crate) async fn forget_deleted(invocation: &Invocation, key: &RecordKey, restoration: &mut Restoration) {
+    let retained: Vec<&ResourceState> = restoration.retained.values().collect();
+    let mut gone = each(&retained, |state| is_gone(invocation, key, state)).await.into_iter();
+    restoration.retained.retain(|_, _| gone.next() != Some(true));
+}
+
+async fn is_gone(invocation: &Invocation, key: &RecordKey, state: &ResourceState) -> bool {
+    let earlier = Earlier::Retained(state);
+    let found = identifiers(state).pop().filter(|_| earlier.has_properties() && earlier.can_be_read());
+    let Some((type_name, identifier)) = found else { return false };
+    matches!(invocation.aws.cloud_control.of(&key.region).read(&type_name, &identifier).await, Ok(None))
+}
+
+/// Lets a plan take back what rollbacks have retained under the names that it needs. Only then is the history read.
+pub(crate) async fn take_back(
+    invocation: &Invocation,
+    stack: &UnplannedStack,
+    plan: &mut Plan,
+) -> Result<()> {
+    let names = plan.retained_names(&stack.record, &invocation.settings.account);
+    if names.is_empty() {
+        return Ok(());
+    }
+    let revisions = invocation.state.revisions(stack.key());
+    let mut keys = revisions.history().await?.entries;
+    keys.retain(|key| key.occasion == Occasion::Rollback);
+    let rollbacks = Error::collect(each(&keys, |key| revisions.read_entry(key)).await)?;
+    for (id, state) in retained_under(&names, &rollbacks) {
+        if !is_gone(invocation, stack.key(), &state).await {
+            plan.take_back(&id, state);
+        }
+    }
+    Ok(())
+}
