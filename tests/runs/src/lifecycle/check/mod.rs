@@ -127,9 +127,12 @@ fn ownership(cloud: &Cloud) -> Checked {
 fn imports_stay(cloud: &Cloud, played: &Played) -> Checked {
     for (name, value) in &played.imported {
         let has_changed = played.outputs.get(name).is_some_and(|now| now != value);
-        let is_retained = cloud.objects.iter().any(|(key, object)| {
-            *value == key.1 && cloud.before.get(key).is_some_and(|before| before.serial == object.serial)
-        });
+        // One that is there after an undisturbed run which has not come to its end may only be waiting for its delete.
+        let may_be_retained = played.outcome == "deployed" || played.has_met_fault;
+        let is_retained = may_be_retained
+            && cloud.objects.iter().any(|(key, object)| {
+                *value == key.1 && cloud.before.get(key).is_some_and(|before| before.serial == object.serial)
+            });
         ensure(!has_changed || is_retained, || {
             format!("the resource of `{name}` was replaced while another stack imports it")
         })?;
