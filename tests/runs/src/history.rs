@@ -218,6 +218,9 @@ pub struct Deploy {
     /// Whether an alarm goes off, if the deploy watches one.
     #[serde(skip_serializing_if = "is_default")]
     pub alarm: Option<bool>,
+    /// Whether it goes off with the first change of a resource, and not only after the last.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_alarm_early: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -144,6 +144,7 @@ impl Player<'_> {
             other.has_alarm = intent.has_alarm;
         }
         self.account.has_alarm.set(intent.has_alarm);
+        self.account.is_alarm_early.set(intent.is_alarm_early);
         let second = async {
             let (after, intent) = beside?;
             runtime::sleep(Duration::from_millis(after)).await;
@@ -499,6 +500,7 @@ impl Player<'_> {
             dependencies: if named.is_empty() { BTreeSet::new() } else { &stacks - &named },
             is_auto: deploy.moves_equal,
             has_alarm: deploy.alarm == Some(true),
+            is_alarm_early: deploy.is_alarm_early,
             ..Intent { stacks, versions, former, parameter, moves, adopted, ..Intent::default() }
         })
     }

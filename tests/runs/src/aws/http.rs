@@ -271,7 +271,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
                 "sqs" => services::sqs(&mut account.cloud.borrow_mut(), &actor, action, &input),
                 "secretsmanager" => services::secrets_manager(action, &input),
                 "ssm" => services::parameter_store(&account.cloud.borrow(), action, &input),
-                "monitoring" => Ok(services::cloudwatch(action, account.has_alarm.get())),
+                "monitoring" => Ok(services::cloudwatch(action, account.has_alarm_gone_off(&actor))),
                 "ecr" => Ok(services::ecr(action, &input)),
                 "states" => account.executions.borrow_mut().answer(action, &input),
                 _ => unknown(&format!("{service}:{action}")),

@@ -85,6 +85,8 @@ pub struct Account {
     pub faults: RefCell<faults::Faults>,
     /// Whether the history of the alarm says that it has gone off.
     pub has_alarm: Cell<bool>,
+    /// Whether it says so from the first change of a run on, and not only after the last.
+    pub is_alarm_early: Cell<bool>,
     /// The places that have got a secret in plain text.
     pub leaks: RefCell<Vec<String>>,
     /// What has happened, if somebody wants to read it.
@@ -101,6 +103,13 @@ pub fn account() -> Rc<Account> {
 }
 
 impl Account {
+    /// Whether the alarm has gone off by the time at which somebody asks. Only an apply asks for a single stack.
+    pub fn has_alarm_gone_off(&self, actor: &cloud::Actor) -> bool {
+        let has_changed =
+            || self.cloud.borrow().changes.iter().any(|it| it.actor.execution == actor.execution);
+        self.has_alarm.get() && (actor.stack.is_empty() || self.is_alarm_early.get() && has_changed())
+    }
+
     /// Gives this thread a new account.
     pub fn open(has_transcript: bool) -> Rc<Self> {
         let account = Rc::new(Self { transcript: has_transcript.then(RefCell::default), ..Self::default() });

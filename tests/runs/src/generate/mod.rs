@@ -464,7 +464,7 @@ impl Generator {
             options.require_approval = Approval::Destructive;
         }
         let resource = self.resource(stack).map(|(slot, _)| (stack, slot));
-        Deploy {
+        let mut deploy = Deploy {
             app,
             stacks: if self.chance(40) { self.some_stacks(stack) } else { Vec::new() },
             options,
@@ -483,7 +483,10 @@ impl Generator {
             has_empty_stacks: self.has(Feature::Leaving, 25),
             expires: self.has(Feature::Leaving, 30),
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
-        }
+            is_alarm_early: false,
+        };
+        deploy.is_alarm_early = deploy.alarm == Some(true) && self.chance(40);
+        deploy
     }
 
     fn adopt(&mut self, stacks: Vec<StackName>) -> Adopt {
