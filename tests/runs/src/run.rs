@@ -104,6 +104,8 @@ pub struct Intent {
     pub name: Option<String>,
     /// Whether an alarm goes off while it runs.
     pub has_alarm: bool,
+    /// Whether it goes off with the first change of a resource.
+    pub is_alarm_early: bool,
     /// In a rollback, the value of the parameter of each stack.
     pub restored: BTreeMap<StackName, String>,
 }
@@ -176,12 +178,13 @@ impl Run {
     /// Whether the result says that a failed create has left this resource, which cdkd may not delete without a proof (rule P2).
     pub fn has_left_remnant(&self, id: &str) -> bool {
         let stacks = self.result["stacks"].as_array().into_iter().flatten();
-        let mut failed = stacks.flat_map(|stack| stack["failed"].as_array().into_iter().flatten());
-        failed.any(|step| text(step, "warning").contains(&format!("`{id}`")))
-            || self.is_stopped && self.has_noted_remnant(id)
+        let lists = stacks.flat_map(|stack| [&stack["failed"], &stack["steps"]]);
+        let mut steps = lists.filter_map(Value::as_array).flatten();
+        steps.any(|step| text(step, "warning").contains(&format!("`{id}`")))
+            || (self.is_stopped || self.result.is_null()) && self.has_noted_remnant(id)
     }
 
-    /// A run that was stopped has no result, so the warning is only in the documents of its stacks.
+    /// A run that was stopped, or could not write its result, has none. The warning is then only in the documents of its stacks.
     fn has_noted_remnant(&self, id: &str) -> bool {
         let (account, folder) = (account(), format!("runs/{}/", self.name()));
         let s3 = account.s3.borrow();

@@ -120,8 +120,12 @@ impl Scene<'_> {
         }
         let known = self.checker.known(stack);
         let has_lost_role = of(run).is_none() && (known.was_released || known.is_of_tool);
+        let may_be_back_without_role = known.has_released_revision
+            && (of(run).is_none() || run.intent.is_rollback())
+            && change.actor.role == role_name(None);
         // A stack that has left its app and stays for a retired export has no version.
         has_lost_role
+            || may_be_back_without_role
             || versions.is_empty()
             || versions.iter().any(|version| role_name(version.role) == change.actor.role)
     }

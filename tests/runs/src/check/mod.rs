@@ -88,6 +88,7 @@ fn ensure(is_true: bool, (invariant, what): (Invariant, &str), detail: impl FnOn
 
 /// What the checker knows of a stack.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 struct Known {
     /// The versions that may have left traces since the last deploy that came to its end. Without any, the stack is settled.
     attempts: Vec<usize>,
@@ -95,6 +96,10 @@ struct Known {
     words: BTreeSet<String>,
     /// The names that it may be built on, each with the values that it may have got.
     imports: BTreeMap<String, BTreeSet<String>>,
+    /// Whether it may have imported a value that an export has had only between two runs at the same time.
+    may_have_passing_value: bool,
+    /// Whether its history may have the revision of an adoption after a release, which has no role.
+    has_released_revision: bool,
     /// The physical ids of the resources from which these values come.
     holds: BTreeSet<String>,
     /// The physical ids of the resources from which each of its exports comes.
@@ -129,6 +134,8 @@ pub struct Checker {
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The stacks that have ever had each resource, by its serial.
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
+    /// The serials of the resources that a stack has had when it was rolled back.
+    rolled_back: BTreeSet<u64>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
@@ -327,11 +334,15 @@ impl Checker {
                 if intent.moves && !owners.is_disjoint(&members) {
                     owners.extend(&intent.stacks);
                 }
-                // A rollback takes back what its stacks have left in AWS.
+                // A rollback takes back what its stacks have left in AWS, and a deploy what a rollback has left.
                 let was_own =
                     self.former_owners.get(&resource.serial).is_some_and(|it| !it.is_disjoint(&members));
-                if intent.is_rollback() && owners.is_empty() && was_own {
+                let may_return = intent.is_rollback() || self.rolled_back.contains(&resource.serial);
+                if may_return && owners.is_empty() && was_own {
                     owners.extend(&intent.stacks);
+                }
+                if intent.is_rollback() && !owners.is_disjoint(&members) {
+                    self.rolled_back.insert(resource.serial);
                 }
                 owners.extend(intent.adopted.get(id));
                 self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));
@@ -541,7 +552,7 @@ impl<'a> Scene<'a> {
             Command::Adopt => run.has_succeeded() && self.before.stack(stack).is_in_cloudformation,
             // A follower that holds no old value is left as it is.
             _ if !run.intent.stacks.contains(&stack) => run.outcome(stack) == "deployed",
-            _ => COMPLETE.contains(&run.outcome(stack)),
+            _ => COMPLETE.contains(&run.outcome(stack)) && !self.keeps_queue_of_earlier_import(run, stack),
         }
     }
 
@@ -578,7 +589,7 @@ impl<'a> Scene<'a> {
             (known.attempts, known.words) = Default::default();
             // What stays for a retired export may be built on any earlier import.
             if seen.retired.is_empty() {
-                (known.imports, known.holds) = Default::default();
+                (known.imports, known.holds, known.may_have_passing_value) = Default::default();
             }
             deployed.extend(seen.version);
             let imports = self.published(name).map(Stack::imports).unwrap_or_default();
@@ -599,6 +610,8 @@ impl<'a> Scene<'a> {
             };
             let values = views.iter().flat_map(|view| view.values_of(import)).cloned();
             known.imports.entry(import.to_owned()).or_default().extend(values);
+            known.may_have_passing_value |=
+                self.after.export(import).is_some_and(|(from, _)| self.runs_of(from).len() > 1);
             known.holds.extend(self.origins_of_export(import));
             let earlier =
                 self.before.export(import).and_then(|(from, _)| self.checker.known(from).origins.get(import));
@@ -607,6 +620,7 @@ impl<'a> Scene<'a> {
         known.origins =
             seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
         known.proxy_exports = self.proxy_exports(name);
+        known.has_released_revision |= known.was_released;
         known.released = self.released_after(name);
         for run in &runs {
             let is_published = run.intent.versions.get(&name).is_some_and(|it| seen.version == Some(*it));

@@ -323,6 +323,10 @@ impl Scene<'_> {
             if after.has_record {
                 all.owners.insert(stack, after.app.clone());
             }
+            if may_have_left && after.has_record && after.ids.is_empty() {
+                // A destroy deletes the revisions before the record.
+                all.without_revision.insert(stack);
+            }
             // A destroy that has not come to its end may have deleted the history, and so may the schedule once the stack is gone.
             may_have_left |= is_swept || is_gone && !had_release;
             for release in releases.iter_mut().filter(|_| may_have_left) {

@@ -149,7 +149,10 @@ impl<'a> PlannedStacks<'a> {
             "DeployedByCloudFormation" => any(&|it| seen(it).is_in_cloudformation),
             "UnsupportedStateVersion" => any(&|it| seen(it).is_of_newer_tool),
             "StackNotFound" | "RevisionMismatch" => {
-                intent.command == Command::Redeploy && any(&|it| !checker.can_follow(*it))
+                let is_switched_off =
+                    |it: &StackName| seen(it).ids.contains_key(OPTIONAL) && self.condition_may_be(*it, false);
+                intent.command == Command::Redeploy
+                    && any(&|it| !checker.can_follow(*it) || is_switched_off(it))
             }
             // Finishing the calls of a run that died changes the records from which the plan was made.
             "PlanOutdated" => {
@@ -404,8 +407,12 @@ impl<'a> PlannedStacks<'a> {
     fn wants_taken_fixed_name(&self) -> bool {
         self.planned.iter().any(|(name, stack)| {
             stack.resources.iter().filter(|(_, it)| it.kind.has_fixed_name()).any(|(slot, it)| {
+                let is_twin = |(other, with): (&Slot, &Resource)| {
+                    other != slot && (with.kind, with.mark) == (it.kind, it.mark)
+                };
                 self.staying(*name, *slot).is_none()
-                    && self.scene.before.resources.contains_key(&it.kind.fixed_name(it.mark))
+                    && (self.scene.before.resources.contains_key(&it.kind.fixed_name(it.mark))
+                        || stack.resources.iter().any(is_twin))
             })
         })
     }
@@ -451,7 +458,9 @@ impl<'a> PlannedStacks<'a> {
                 match stack.exports.get(export) {
                     // An export that enters or leaves the nested stack changes stacks.
                     Some(now) if earlier.iter().all(|it| it.is_nested == now.is_nested) => {
-                        changed.extend((self.value(*name, &now.value) != *value).then_some(export.as_str()));
+                        let is_changed =
+                            self.value(*name, &now.value) != *value || self.gets_earlier_queue(*name, export);
+                        changed.extend(is_changed.then_some(export.as_str()));
                     }
                     _ => drop(removed.insert(export.as_str())),
                 }

@@ -5,6 +5,21 @@ use crate::app::{Kind, Source, StackName};
 use crate::check::releases::Undoing;
 
 impl PlannedStacks<'_> {
+    /// Whether an export names a queue in whose place a rollback puts that of the release, which still exists.
+    pub(super) fn gets_earlier_queue(&self, stack: StackName, export: &str) -> bool {
+        let (checker, before, intent) = (self.scene.checker, self.scene.before, &self.run.intent);
+        let Some(origins) = checker.known(stack).origins.get(export).filter(|_| intent.is_rollback()) else {
+            return false;
+        };
+        let returns = |(path, serial): (&String, &u64)| {
+            let current = before.stack(stack).ids.get(path).filter(|id| origins.contains(*id));
+            let earlier = before.resources.iter().find(|(_, it)| it.serial == *serial);
+            current.zip(earlier).is_some_and(|(current, (earlier, _))| current != earlier)
+        };
+        let (undoings, _) = checker.releases.undoings(intent);
+        undoings.iter().filter_map(|undoing| undoing.released(stack)).flatten().any(returns)
+    }
+
     pub(super) fn refuses_rollback(&self, code: &str) -> bool {
         let (checker, intent) = (self.scene.checker, &self.run.intent);
         let (undoings, may_lack_run) = checker.releases.undoings(intent);
