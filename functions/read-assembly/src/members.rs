@@ -6,9 +6,8 @@ use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::restoration::Restoration;
-use cdkd_core::references::edges::{Edge, EdgeKind};
-use cdkd_core::references::imports::Reads;
 use cdkd_core::revision::Revision;
+use cdkd_core::run::documents::release::dependencies;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::state::{AppMembership, Record};
 use serde_json::{Map, Value};
@@ -35,12 +34,10 @@ pub(crate) struct Member {
 impl Member {
     /// Creates a member that keeps the app and the dependencies which it has on record.
     pub fn new(reason: StackReason, key: &RecordKey, record: &Record) -> Self {
-        let edges = Edge::of(key, &Reads::of(record).unwrap_or_default());
-        let dependencies = edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order);
         Self {
             reason,
             app: record.deploy().and_then(|deploy| deploy.app),
-            depends_on: dependencies.map(|edge| edge.producer).collect(),
+            depends_on: dependencies(key, record),
             assets: AssetRedirections::default(),
             repeated_revision: None,
             expected_revision: None,

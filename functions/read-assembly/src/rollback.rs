@@ -297,6 +297,8 @@ fn member(aim: &Aim<'_>, key: &RecordKey, record: &Record, revision: Revision) -
     // A revision does not say on which stacks it has depended, but the order of its run does.
     if !aim.moment.is_before {
         member.depends_on.extend(aim.release.needs_of(key));
+    } else if let Some(stack) = aim.release.stack(key) {
+        member.depends_on.extend(stack.depended_on.iter().cloned());
     }
     member
 }

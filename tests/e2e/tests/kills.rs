@@ -337,6 +337,17 @@ impl Scene {
             if let Some(Value::Array(exposed)) = record.get_mut("exposed") {
                 exposed.fill(Value::Null);
             }
+            let released = record.pointer_mut("/deploy/resources").and_then(Value::as_object_mut);
+            for digest in released.into_iter().flat_map(|it| it.values_mut()) {
+                *digest = json!(digest.is_string());
+            }
+            // Any of the runs may have created a resource.
+            let resources = record.get_mut("resources").and_then(Value::as_object_mut);
+            for state in resources.into_iter().flat_map(|it| it.values_mut()) {
+                if let Some(origin) = state.pointer_mut("/metadata/cdkd/origin") {
+                    *origin = origin["by"].clone();
+                }
+            }
             let origins = record.get_mut("origins").and_then(Value::as_object_mut);
             for provenance in
                 origins.into_iter().flat_map(|it| it.values_mut()).filter_map(Value::as_array_mut).flatten()

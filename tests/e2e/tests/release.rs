@@ -132,6 +132,11 @@ fn an_adopted_stack_goes_back_to_cloudformation_and_can_be_adopted_again() {
     // CloudFormation has made the policy of a queue anew, which has an id of its own.
     let policy = "JobsPolicy30CCDE58";
     after["resources"][policy]["physicalId"] = before["resources"][policy]["physicalId"].clone();
+    // Another run has imported the resources.
+    for (id, state) in after["resources"].as_object_mut().unwrap() {
+        let run = "/metadata/cdkd/origin/run";
+        *state.pointer_mut(run).unwrap() = before["resources"][id].pointer(run).unwrap().clone();
+    }
     assert!(after["resources"] == before["resources"] && after["outputs"] == before["outputs"]);
 }
 

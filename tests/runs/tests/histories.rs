@@ -11,7 +11,7 @@ use cdkd_runs::{History, Search, Subject, search};
 
 const HISTORIES: u64 = 200;
 const HISTORIES_OF_MOVES: u64 = 100;
-const HISTORIES_OF_LIFECYCLES: u64 = 400;
+const HISTORIES_OF_LIFECYCLES: u64 = 800;
 
 /// The state machines and functions that change stacks or their storage, with their inputs.
 const INPUTS: [(&str, Form); 7] = [

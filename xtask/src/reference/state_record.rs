@@ -39,7 +39,7 @@ fn json_type(rust: &str, items: &[String], sections: &mut Vec<String>) -> String
         "Field" | "Option" | "Box" | "Verbatim" => json_type(inner, items, sections),
         "List" | "Vec" | "BTreeSet" => format!("list of {}", json_type(inner, items, sections)),
         "BTreeMap" | "IndexMap" => format!("map of {}", json_type(inner, items, sections)),
-        "Object" | "Map" => "object".to_owned(),
+        "Object" | "Map" | "Origin" => "object".to_owned(),
         "Value" => "JSON".to_owned(),
         "bool" => "boolean".to_owned(),
         "u32" | "u64" | "i64" => "number".to_owned(),

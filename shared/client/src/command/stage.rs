@@ -57,7 +57,8 @@ mod tests {
         let root = fs::canonicalize(temporary.path()).unwrap();
         let stack = |path: &str| {
             let properties = json!({ "templateFile": "t.json", "stackName": path.replace('/', "-") });
-            json!({ "type": "aws:cloudformation:stack", "displayName": path, "properties": properties })
+            json!({ "type": "aws:cloudformation:stack", "displayName": path, "properties": properties,
+                "environment": "aws://unknown-account/unknown-region" })
         };
         let stage =
             |folder: &str| json!({ "type": "cdk:cloud-assembly", "properties": { "directoryName": folder } });

@@ -18,7 +18,7 @@ use crate::revision::log::Moment;
 use crate::schema;
 use crate::state::tree::{NESTED, parts};
 use crate::state::{Origin, Record, ResourceState};
-use crate::template::{DeletionPolicy, Lookups, StackTree, ValueSources};
+use crate::template::{DeletionPolicy, Lookup, LookupResult, Lookups, StackTree, ValueSources};
 
 /// What [`Step::why`] says of a resource that makes room for the one of the release.
 pub(super) const ROLLBACK: &str = "the rollback";
@@ -99,7 +99,7 @@ impl<'e> Earlier<'e> {
     /// is written anew. One that was retained would be in the way of that.
     pub fn can_return(self) -> bool {
         let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
-        if choose(Subject::Existing(self.state())).has_parts() {
+        if schema::is_expanded(self.state().resource_type()) {
             return is_known_and_retained;
         }
         self.can_be_read() && (is_known_and_retained || !facts(self.state().resource_type()).is_attachment)
@@ -108,7 +108,10 @@ impl<'e> Earlier<'e> {
     /// Whether one read tells if the resource still exists, and what has changed in it.
     pub fn can_be_read(self) -> bool {
         let (type_name, provider) = (self.state().resource_type(), choose(Subject::Existing(self.state())));
-        provider.can_import() && provider.can_read_type(type_name) && snapshot(type_name).is_none()
+        provider.can_import()
+            && provider.can_read_type(type_name)
+            && !schema::is_expanded(type_name)
+            && snapshot(type_name).is_none()
     }
 }
 
@@ -137,10 +140,16 @@ impl Restoration {
         (!is_back).then_some(Earlier::Retained(retained))
     }
 
-    /// After an alarm, lets the lookups give the values of SSM parameters that the stack had before.
+    /// After an alarm, lets the lookups give the values of SSM parameters that the stack had before. A parameter that has been written
+    /// since the deploy, as by another stack of the rollback, keeps its value.
     pub fn undo_values(&self, record: &Record, lookups: &mut Lookups) {
-        if let Some(values) = record.deploy().and_then(|deploy| deploy.ssm).filter(|_| self.is_after_alarm) {
-            values.undo(&self.moment.run, lookups);
+        let on_record = record.deploy().and_then(|deploy| deploy.ssm).filter(|_| self.is_after_alarm);
+        for (name, used, earlier) in on_record.unwrap_or_default().changed_by(&self.moment.run) {
+            if let (Ok(used), Ok(earlier)) =
+                (LookupResult::deserialize(used), LookupResult::deserialize(earlier))
+            {
+                lookups.substitute(Lookup::of_ssm(name), used, earlier);
+            }
         }
     }
 

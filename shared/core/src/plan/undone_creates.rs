@@ -7,7 +7,6 @@ use super::Plan;
 use super::diagnostics::{FixedName, fixed_names};
 use super::restoration::Earlier;
 use crate::name::Account;
-use crate::run::documents::history::StoredEntry;
 use crate::schema;
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
@@ -34,13 +33,13 @@ impl Plan {
     }
 }
 
-/// Returns what the rollbacks of these entries have retained under some names, if an update can make it fit.
-pub fn retained_under(names: &[FixedName<'_>], rollbacks: &[StoredEntry]) -> UndoneCreates {
+/// Returns those of the resources that rollbacks have retained which have one of the names, and fit. The latest come last.
+pub fn retained_under(names: &[FixedName<'_>], retained: &[&ResourceState]) -> UndoneCreates {
     let find = |FixedName { step, property, .. }: &FixedName<'_>| {
         let has_name = |state: &&ResourceState| {
             state.resource_type() == step.type_name && state.properties()[property] == step.desired[property]
         };
-        let state = rollbacks.iter().rev().flat_map(StoredEntry::retained).find(has_name)?;
+        let state = retained.iter().rev().copied().find(has_name)?;
         let fits = schema::lookup(&step.type_name)?
             .changed_create_only(state.properties(), &step.desired)
             .is_empty();

@@ -478,7 +478,7 @@ mod tests {
         let far = RecordKey::parse("P1", "eu-west-1").unwrap();
         let gives_up: ReleasedExports = [(key("P1"), "X".to_owned())].into();
         let none = ReleasedExports::new();
-        let table = [
+        let table = vec![
             (key("P1"), producer("P1", &["X"]), &none, Some("`X` is exported by P1 (us-east-1)")),
             (key("P1"), claimed, &none, Some("`X` is claimed by P1 (us-east-1)")),
             (key("P1"), withdrawn, &none, Some("`X` is exported by P1 (us-east-1)")),

@@ -3,11 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::template::{Lookup, LookupResult, Lookups};
-
-/// Values by the names of their parameters, or by the dynamic references that read them. A `SecureString` has none.
+/// A `SecureString` has no value here.
 pub type Values = Map<String, Value>;
 
+/// The values of SSM parameters, by their names or by the dynamic references that read them.
 #[serde_with::apply(
     Values => #[serde(skip_serializing_if = "Map::is_empty")],
     String => #[serde(skip_serializing_if = "String::is_empty")],
@@ -42,15 +41,10 @@ impl SsmValues {
         })
     }
 
-    /// Lets lookups give the earlier value wherever they find the one that a run has used. A parameter that has been written since, as
-    /// by another stack of the rollback, keeps its value.
-    pub fn undo(&self, run: &str, lookups: &mut Lookups) {
-        let result = |value: &Value| serde_json::from_value::<LookupResult>(value.clone()).ok();
-        for (name, earlier) in self.earlier.iter().filter(|_| self.changed_by == run) {
-            if let Some((used, earlier)) = self.values.get(name).and_then(result).zip(result(earlier)) {
-                lookups.substitute(Lookup::of_ssm(name), used, earlier);
-            }
-        }
+    /// Returns the names whose values a run has changed, each with the value of that run and with the earlier one.
+    pub fn changed_by(&self, run: &str) -> Vec<(&String, &Value, &Value)> {
+        let earlier = self.earlier.iter().filter(|_| self.changed_by == run);
+        earlier.filter_map(|(name, earlier)| Some((name, self.values.get(name)?, earlier))).collect()
     }
 }
 
@@ -64,22 +58,13 @@ mod tests {
         Map::from_iter([("/tag".to_owned(), json!(tag)), ("{{resolve:ssm:/same}}".to_owned(), json!("x"))])
     }
 
-    fn found(on_record: &SsmValues, run: &str, today: &str) -> Option<LookupResult> {
-        let mut lookups = Lookups::default();
-        on_record.undo(run, &mut lookups);
-        lookups.extend([(Lookup::of_ssm("/tag"), LookupResult::Text(today.to_owned()))]);
-        lookups.get(Lookup::Parameter("/tag".to_owned()))
-    }
-
     #[test]
-    fn only_the_value_that_the_watching_run_has_used_is_undone() {
+    fn a_watching_run_remembers_the_values_that_it_has_changed() {
         let first = SsmValues::after(None, &values("one"), None);
         let published = SsmValues::after(first, &values("two"), Some("run"));
         let committed = SsmValues::after(published, &values("two"), Some("run")).unwrap();
-        let text = |text: &str| Some(LookupResult::Text(text.to_owned()));
-        assert_eq!(found(&committed, "run", "two"), text("one"));
-        assert_eq!(found(&committed, "run", "three"), text("three"));
-        assert_eq!(found(&committed, "other", "two"), text("two"));
+        assert_eq!(json!(committed.changed_by("run")), json!([["/tag", "two", "one"]]));
+        assert!(committed.changed_by("other").is_empty());
     }
 
     #[test]

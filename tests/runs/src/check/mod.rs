@@ -311,6 +311,7 @@ impl Checker {
         for change in changes.iter().filter(|change| change.operation == Operation::Create) {
             if let Ok(serial) = change.result {
                 self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
+                self.former_owners.insert(serial, change.actor.stack.chars().take(1).collect());
             }
         }
         self.may_stay.extend(&account.cloud.borrow().retained);

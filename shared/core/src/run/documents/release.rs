@@ -11,9 +11,12 @@ use crate::error::Result;
 use crate::format::{self, Format};
 use crate::input::options::is_default;
 use crate::name::RecordKey;
+use crate::references::edges::{Edge, EdgeKind};
+use crate::references::imports::Reads;
 use crate::revision::log::{LoggedRun, Moment, ReleaseKey, owner_of};
 use crate::run::plan::{Deployment, RunPlan, StackReason};
 use crate::run::queue::order::id;
+use crate::state::Record;
 
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +57,9 @@ pub struct ReleasedStack {
     pub leaves: bool,
     /// Whether the plan of the run has any change for the stack.
     pub changes: bool,
+    /// If it leaves, the stacks on which it has depended without reading from them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub depended_on: BTreeSet<RecordKey>,
 }
 
 impl ReleasedStack {
@@ -97,6 +103,11 @@ impl Release {
                 is_dependency: config.reason == StackReason::Dependency,
                 is_new: stack.record.is_new() && config.adopted.is_none(),
                 leaves: config.reason.leaves(),
+                depended_on: if config.reason.leaves() {
+                    dependencies(stack.key(), &stack.record)
+                } else {
+                    BTreeSet::new()
+                },
                 changes,
             });
         }
@@ -129,6 +140,7 @@ impl Release {
             is_dependency: false,
             is_new: false,
             leaves: false,
+            depended_on: BTreeSet::new(),
         };
         let stacks = entry.stacks.iter().cloned().chain(unlisted).map(stack).collect();
         Self { claims: entry.claims, app: entry.app, stacks, returns_to: None }
@@ -153,7 +165,7 @@ impl Release {
             .collect()
     }
 
-    /// Returns for each stack all stacks that it has waited for.
+    /// Returns for each stack all stacks that it has waited for, or on which it had depended if it leaves.
     pub fn order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
         let keys: BTreeMap<String, RecordKey> =
             self.stacks.iter().map(|stack| (id(&stack.key()), stack.key())).collect();
@@ -166,6 +178,14 @@ impl Release {
                 .collect();
             order.insert(stack.key(), all);
         }
+        let leaving = self.stacks.iter().filter(|stack| stack.leaves);
+        order.extend(leaving.map(|stack| (stack.key(), stack.depended_on.clone())));
         order
     }
+}
+
+/// Returns the stacks on which a record depends without reading from them.
+pub fn dependencies(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
+    let edges = Edge::of(key, &Reads::of(record).unwrap_or_default());
+    edges.into_iter().filter(|edge| edge.kind == EdgeKind::Order).map(|edge| edge.producer).collect()
 }

@@ -221,7 +221,9 @@ fn one_verdict_has_all_refusals() {
     assert_eq!(codes(&verdict), expected);
     assert_eq!(verdict.check().unwrap_err().code(), Code::TerminationProtected);
     assert_eq!(plan.questions(Timing::Ahead).regions.len(), 1);
-    assert_eq!(plan.questions(Timing::BeforeHandshake), Questions::default());
+    let questions = plan.questions(Timing::BeforeHandshake);
+    assert_eq!(questions.doomed.len(), 1);
+    assert_eq!(Questions { doomed: [].into(), ..questions }, Questions::default());
 }
 
 #[test]

@@ -108,6 +108,8 @@ struct Past<'p> {
     entries: Vec<(&'p StackName, &'p StoredEntry)>,
     /// The places with which a run has done anything, each with its way.
     ways: Vec<(ResourceLocation, Way)>,
+    /// The places from which a resource has moved away, and which have got no other since.
+    vacant: Vec<ResourceLocation>,
     /// The resources that were to stay in AWS, by the first places of their logical ids.
     left: Vec<(ResourceLocation, &'p Change)>,
     /// The identities of all resources that the stacks own.
@@ -133,7 +135,8 @@ impl<'p> Past<'p> {
         }
         entries.sort_by_key(|(at, ..)| *at);
         let entries = entries.into_iter().map(|(_, name, entry)| (name, entry)).collect();
-        let mut past = Self { region, stacks, entries, ways: Vec::new(), left: Vec::new(), owned };
+        let mut past =
+            Self { region, stacks, entries, ways: Vec::new(), vacant: Vec::new(), left: Vec::new(), owned };
         for (name, stored) in past.entries.clone() {
             past.follow(name, stored);
         }
@@ -147,15 +150,15 @@ impl<'p> Past<'p> {
 
     fn set_way(&mut self, now: ResourceLocation, way: Way) {
         self.ways.retain(|(place, _)| *place != now);
+        self.vacant.retain(|place| *place != now);
         self.ways.push((now, way));
     }
 
     fn follow(&mut self, stack: &StackName, stored: &'p StoredEntry) {
         for Moved { from, to } in &stored.entry.moves {
             // Each run lists a move until one has succeeded.
-            let has_left = self.ways.iter().all(|(place, _)| place != from)
-                && self.ways.iter().any(|(_, way)| way.first == *from);
-            if !has_left {
+            if !self.vacant.contains(from) {
+                self.vacant.push(from.clone());
                 let way = self.way(from);
                 self.ways.retain(|(place, _)| place != from);
                 self.set_way(to.clone(), way);
