@@ -29,7 +29,9 @@ function copyOf(source, rest) {
     for (const field of Object.keys(state)) delete state[field];
     Object.assign(state, structuredClone(source(others)));
   };
-  return edit(apply, (state, others) => source(others) && stackNames(source(others)) === stackNames(state), { first: true, ...rest });
+  // The linked stacks may come back. Any other change of the stacks needs an edit of its own.
+  const keepsStacks = (state, other) => stackNames(other) === stackNames({ ...state, linked: state.linked ?? other.linked });
+  return edit(apply, (state, others) => source(others) && keepsStacks(state, source(others)), { first: true, ...rest });
 }
 
 /** Returns a state with the kind of references that another one has, so that one stage keeps each kind. */
