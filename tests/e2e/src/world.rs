@@ -142,6 +142,8 @@ impl World {
         for place in ["/_local/faults", "/_local/settings"] {
             self.aws.api().plain(http::Method::DELETE, place, &[]).unwrap();
         }
+        // A world lives longer than the period of the sweep, whose requests would fall into whichever test has it then.
+        self.change_settings(&json!({ "schedule_minute": 86_400 }));
         let _quiet = self.quiet();
         for bucket in [self.aws.state_bucket(), self.aws.runs_bucket()] {
             self.aws.api().empty_bucket(bucket).unwrap();
