@@ -116,11 +116,12 @@ steps:
   - Resolve: Compares the template with the record and plans the steps
     call: resolve
     Assign: {deletes: $answer.deletes, cleanUpLater: $answer.held, scans: $answer.scan = true,
-      hasProxy: $answer.proxy = true}
+      hasProxy: $answer.proxy = true, isWatched: $answer.watched = true}
     Output: $answer
   - Anything to change?: Creates and updates first, then deletes
     choose:
       $input.applies > 0: Apply
+      $isWatched: Stage
       $input.outcome = 'changes': Is anything left to delete?
       $input.outcome = 'unchanged': Does the run still use it?
   - Apply: Creates and updates resources; a failure is rolled back here
@@ -128,7 +129,16 @@ steps:
     until: Applied?
     Assign: {deletes: $answer.deletes}
   - Is anything left to delete?: Without deletes there is nothing between publishing and the end
-    choose: {$cleanUpLater or $deletes > 0: Publish, else: Publish and commit}
+    choose:
+      $exists($input.error): {Assign: {failure: $input.error}, Next: Rolled back}
+      $isWatched: Stage
+      $cleanUpLater or $deletes > 0: Publish
+      else: Publish and commit
+  - Rolled back: The stack stays locked, because an alarm would also take its moves back
+    result: {ref: $item.ref, succeeded: false, held: $item.id, error: {Error: $failure.Error, Cause: $shortCause($failure)}}
+  - Stage: "Until the alarms have been watched, only the stacks of this run see the new outputs"
+    call: save-state stage
+    Next: Applied
   - Publish and commit: Makes outputs and exports visible, saves the record and unlocks the stack
     call: save-state commit
     payload: {run: $run, stack: $item.ref, cleaned: true, turn: $turn}
@@ -173,24 +183,69 @@ steps:
 - Is any clean-up held?: What is held is cleaned up now, consumers first
   choose:
     $isLarge: {Assign: {phase: deploy}, Next: Next wave}
-    $mustWatch and ($count($held) > 0 or $error != null): Watch alarms
+    $mustWatch: Watch alarms
     $count($held) > 0: Clean up stacks
     $count($notStarted) > 0: Release
     else: Finish
 
-- Watch alarms: If one has gone off, starts the run that rolls this one back
+- Watch alarms: Says whether one has gone off since the run began to change its stacks
   call: save-state watch
-  payload: {run: $run, until: $until}
+  payload: {run: $run, until: $until, error: $error}
   Assign: {until: $answer.until, error: "$answer.error != null ? $answer.error : $error"}
-  Output: {wait: $answer.wait}
-  on error: {Next: Is the monitoring time over?}
+  Output: {wait: $answer.wait, undo: $answer.undo}
+  on error: {Assign: {error: $firstError, until: 0}, Next: Publish staged stacks}
 - Is the monitoring time over?: Or has the run failed; then its deletes wait for the next one
-  choose: {$error = null and $input.wait > 0: Wait for alarms, $isLarge: Next wave, else: Clean up stacks}
+  choose:
+    $input.undo and $isLarge: {Assign: {phase: undo}, Next: Next wave}
+    $input.undo: {Assign: {phase: undo}, Next: Undo stacks}
+    $error = null and $input.wait > 0: Wait for alarms
+    else: Publish staged stacks
 - Wait for alarms: No function runs meanwhile, and the stacks stay locked
   Type: Wait
   Seconds: $input.wait
   Output: {}
   Next: Watch alarms
+
+- Undo stacks: Rolls the staged stacks back, consumers first; they stay locked
+  Items: $stacksToUndo
+  ItemSelector: $turnToUndo
+  Assign: {stacks: $stacksAfterMap, rows: "[$rows, $states.result.row]",
+    held: "[$held[$not($ in $applied)], $states.result.held]"}
+  steps:
+  - on error: Abort undo
+  - May it be undone?: Not while a stack that has failed may have its new values
+    choose:
+      $input.isNeeded = true: {Assign: {item: $input}, Next: Not undone}
+      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait until consumers are undone}
+      else: Undo
+    Assign: {item: $input}
+  - Wait until consumers are undone: {like: Wait for its turn}
+  - Are its consumers undone?: Otherwise they may still use what it would delete
+    choose: {$input.go: Undo, else: Not undone}
+  - Not undone: The stack is published, and keeps its old resources too
+    result: {ref: $item.ref, succeeded: false, held: $item.id}
+    Next: Does any undo wait for it?
+  - Undo: Undoes what the journal says, as after a failure
+    call: provision undo
+    until: Is it undone?
+  - Undone: Its producers may follow
+    result: {ref: $item.ref, succeeded: true, held: $item.id}
+    Next: Does any undo wait for it?
+  - Abort undo: {like: Abort stack}
+  - Undo failed: The stacks that this one needs are not undone
+    like: Stack failed
+    Next: Does any undo wait for it?
+  - Does any undo wait for it?: All paths of an undo end here
+    choose: {$count($item.followers) > 0: Signal the producers to undo, else: Undo ended}
+  - Signal the producers to undo: {like: Signal followers}
+  - Undo ended: {like: Stack ended}
+- Move resources back: Gives resources their earlier logical ids and stacks; only the records change
+  call: save-state moveBack
+- Publish staged stacks: "Makes outputs and exports visible, except those of stacks that are undone"
+  call: save-state publishStaged
+  Assign: {phase: cleanUp}
+- Is the run large?: Its clean-up also unlocks the stacks that are undone
+  choose: {$isLarge: Next wave, else: Clean up stacks}
 
 - Clean up stacks: Deletes wait for the next run if a stack that uses or needs this one is not through
   Items: $stacksToCleanUp
@@ -200,10 +255,15 @@ steps:
   - on error: Abort clean-up
   - May it be cleaned up?: What is held back stays on record
     choose:
+      $isJustPublished: {Assign: {item: $input}, Next: Publish staged proxy stack}
       $not($input.cleaned): {Assign: {item: $input}, Next: Commit}
       $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for consumers}
       else: Scan references
     Assign: {item: $input}
+  - Publish staged proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
+    call: provision publishProxy
+    Output: "$merge([$answered($item), {'isProxyPublished': true}])"
+    Next: May it be cleaned up?
   - Wait for consumers: {like: Wait for its turn}
   - Are its consumers cleaned up?: Otherwise they may still use what it would delete
     choose: {$input.go: Scan references, else: Commit}
@@ -235,14 +295,17 @@ steps:
   Output: {watch: $answer.watch = true}
 - Is there a wave?:
   like: Is there a wave?
-  choose: {$input.watch: Watch alarms}
+  choose:
+    $input.watch: Watch alarms
+    $count($input.items) = 0 and $phase = 'undo': Move resources back
 - Wave:
   like: Wave
   steps:
   - Which phase?: Each has its own steps
-    choose: {$phase = 'recover': Recover wave, $phase = 'deploy': Deploy wave, else: Clean up wave}
+    choose: {$phase = 'recover': Recover wave, $phase = 'deploy': Deploy wave, $phase = 'undo': Undo wave, else: Clean up wave}
   - Recover wave: {like: Stacks of a wave, steps of: Recover stacks}
   - Deploy wave: {like: Stacks of a wave, steps of: Deploy stacks}
+  - Undo wave: {like: Stacks of a wave, steps of: Undo stacks}
   - Clean up wave: {like: Stacks of a wave, steps of: Clean up stacks}
 
 - Release

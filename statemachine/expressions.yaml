@@ -76,8 +76,18 @@ turnToDestroy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': $needing, 'follo
 # What a function needs to wake the followers of the stack.
 turn: "{'phase': $phase, 'followers': $item.followers}"
 # Whether the alarms have yet to be watched, and whether a run that watches them has failed, so that it may delete nothing.
-mustWatch: ($watches and $until = null and ($error = null or $error.Error = 'AlarmTriggered'))
+mustWatch: ($watches and $until = null)
 holdsBack: ($watches and $error != null)
+# After an alarm: the stacks that are staged, each after those that need it. `isNeeded` says that one of these has failed.
+stacksToUndo: "[$reverse([$stacks[id in $held and id in $applied]])]"
+turnToUndo: |
+  {'id': $mapped.id, 'ref': $mapped.ref, 'after': [$needing[$ in $held and $ in $applied]],
+   'followers': [$mapped.needs[$ in $held]],
+   'isNeeded': $count($rows[outcome = 'failed' and (stack & '/' & region) in $needing]) > 0}
+# In the clean-up: whether a stack was staged and is published, and its proxy stack has yet to follow.
+isJustPublished: |
+  ( $exists($lookup($input.ref.documents, 'staged.json')) and $not($exists($lookup($input.ref.documents, 'undone.json')))
+    and $not($exists($input.isProxyPublished)) )
 # The stacks whose clean-up had to wait, each after those that use it.
 stacksToCleanUp: "[$sort($stacks[id in $held], function($one, $other) { $one.rank > $other.rank })]"
 # `cleaned` says whether nothing has ruled the clean-up out so far: every stack that needs this one is applied, and every stack

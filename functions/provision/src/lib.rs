@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `recover` | finishes the calls that a dead run left open |
 //! | `apply` | creates, updates and replaces resources; if one fails, undoes what this run did |
+//! | `undo` | undoes what this run did, because an alarm has gone off |
 //! | `publishProxy` | gives the proxy stack the new exports before a clean-up that may not take place |
 //! | `cleanUp` | deletes resources that the template no longer has, and those that were replaced |
 //!
@@ -38,9 +39,11 @@ use cdkd_core::run::steps::apply::{Done, is_raised};
 use cdkd_core::run::steps::begin::note_first_app;
 use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
+use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::steps::watch::{Undone, error_of_stack};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
-use cdkd_core::{Result, plan};
+use cdkd_core::{Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -60,6 +63,7 @@ struct Payload {
 enum Action {
     Recover,
     Apply,
+    Undo,
     PublishProxy,
     CleanUp,
 }
@@ -69,7 +73,7 @@ struct Response {
     status: Status,
     /// How many resources are to be deleted. This is 0 until it is known.
     deletes: usize,
-    /// The error with which the stack fails.
+    /// The error with which the stack fails. With `done`, the stack is rolled back, and stays locked because the run watches alarms.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<CaughtError>,
     stack: StackRef,
@@ -100,7 +104,7 @@ impl Response {
 /// Returns `{status: "more" | "done" | "failed", deletes, error?, stack}` for `{action, run, stack}`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, stack } = parse_payload(payload, "provision")
-        .map_err(|error| error.hint("`action` is one of recover, apply, publishProxy, cleanUp"))?;
+        .map_err(|error| error.hint("`action` is one of recover, apply, undo, publishProxy, cleanUp"))?;
     // A fifth of the time, but 1.5 to 15 seconds, is kept free to save the records and to answer.
     let limit = invocation.left(Duration::ZERO);
     let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
@@ -135,7 +139,16 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     let (worked, journal) = worked?;
     let (worked, stack) = worked?;
-    respond(&Response::of(worked, stack.with_journal(journal)))
+    let mut response = Response::of(worked, stack.with_journal(journal));
+    let is_rolled_back = |error: &Error| UnfinishedState::of_error(error) == UnfinishedState::RolledBack;
+    if let Some(error) = response.error.as_ref().map(CaughtError::explain).filter(is_rolled_back)
+        && documents.read_if_written::<Prepared>().await?.is_some_and(|it| it.watched_since.is_some())
+    {
+        let undone = Undone { execution: run.execution.clone(), error: error.cause() };
+        response.stack = documents.write_of(&response.stack, &undone).await?;
+        response.status = Status::Done;
+    }
+    respond(&response)
 }
 
 /// Returns the invocation with the role of this step. That role is on record before the first call, for whoever finishes the calls.
@@ -233,6 +246,7 @@ async fn work(
             .await
             .map_err(|error| error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())),
         Action::Apply => Box::pin(apply((engine, host), config, stack)).await,
+        Action::Undo => Box::pin(undo((engine, host), config, stack)).await,
         Action::CleanUp if run.operation == RunOperation::Destroy => {
             let task = config.destroy()?;
             let plan = plan::destroy(key, &host.record().borrow(), &task.retained())?;
@@ -286,6 +300,20 @@ async fn apply(
         }
         other => other,
     })
+}
+
+async fn undo(
+    (engine, host): (&Engine<'_>, &AwsHost<'_>),
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<Worked> {
+    let plan = planned(host, config, stack).await?.plan;
+    let options = options_of(host.exports.session, config)?;
+    let worked = Box::pin(engine.roll_back(&plan, &options, error_of_stack())).await?;
+    if let (Some(proxy), Worked::Failed(_, UnfinishedState::RolledBack)) = (&plan.proxy, &worked) {
+        Box::pin(host.exports.restore_proxy(stack, proxy)).await;
+    }
+    Ok(worked)
 }
 
 fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {

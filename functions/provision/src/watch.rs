@@ -32,7 +32,7 @@ impl<'s> Watch<'s> {
         };
         self.next_look.set(now + PAUSE);
         match Box::pin(self.look(triggers)).await {
-            Ok(trouble) => trouble.map_or(Ok(()), |trouble| Err(trouble.during_apply())),
+            Ok(trouble) => trouble.map_or(Ok(()), |trouble| Err(trouble.during_deploy())),
             Err(error) => {
                 tracing::warn!(error = error.message(), "the alarms could not be read");
                 Ok(())
@@ -43,6 +43,7 @@ impl<'s> Watch<'s> {
     async fn look(&self, triggers: &RollbackTriggers) -> Result<Option<Trouble>> {
         let Session { invocation, run, .. } = self.session;
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
-        alarms::trouble(invocation, triggers, prepared.watched_since).await
+        let Some(since) = prepared.watched_since else { return Ok(None) };
+        alarms::trouble(invocation, triggers, Some(since)).await
     }
 }

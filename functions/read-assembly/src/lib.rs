@@ -119,9 +119,12 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             (location, members) = redeploy::read_stacks(&invocation, &run, &input, &region).await?;
         }
         AssemblySource::History(release) => {
+            if let Some(notice) = rollback::report(&invocation, &run).await? {
+                return respond(&Response::without_stacks(run, vec![notice], input.warnings));
+            }
             let found;
             (location, members, found) =
-                Box::pin(rollback::read_stacks(&invocation, &run, &given, &mut input, &release)).await?;
+                Box::pin(rollback::read_stacks(&invocation, &run, &mut input, &release)).await?;
             // A saved plan has to mean the same release after other deploys.
             if release == PREVIOUS {
                 given["stacks"] = found.names.clone().into();
@@ -190,7 +193,6 @@ async fn lay_out(
     let inherited = former::add(invocation, &mut selection, &records, input, &mut members).await?;
     expanded.check_inherited(&selection, &inherited)?;
     if let Some(rollback) = rollback {
-        task.guards.is_after_alarm = rollback.is_after_alarm;
         rollback.complete(invocation, &mut selection, &mut members)?;
     } else if deploys_app {
         Box::pin(prune::add(invocation, &mut selection, input, &mut members)).await?;

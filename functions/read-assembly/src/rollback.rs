@@ -21,10 +21,9 @@ use cdkd_core::run::planning::going_back::selection::{Aim, cannot_go_back, check
 use cdkd_core::run::planning::going_back::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::planning::going_back::{PREVIOUS, Returning};
 use cdkd_core::run::planning::repeat::named_revision;
-use cdkd_core::run::steps::watch::AlarmRollback;
+use cdkd_core::run::steps::watch::RollbackReport;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
-use serde_json::Value;
 
 use crate::leaving::{self, LeavingStack};
 use crate::members::{Member, Members};
@@ -34,7 +33,6 @@ use crate::{IN_FLIGHT, write_assembly};
 /// What a rollback needs besides its assembly.
 pub(crate) struct Rollback {
     pub moment: Moment,
-    pub is_after_alarm: bool,
     /// The names of the stacks that runs have changed since.
     pub names: Vec<String>,
     /// The stacks that did not exist at that moment.
@@ -61,28 +59,35 @@ impl Rollback {
             self.newer.into_iter().map(|(key, record)| LeavingStack { key, record, after: others.clone() });
         leaving::add(invocation, selection, members, StackReason::Leaving, newer.collect())?;
         for (key, restoration) in self.restorations {
-            let restoration = Restoration { is_after_alarm: self.is_after_alarm, ..restoration };
             members.entry(key).and_modify(|member| member.restoration = Some(restoration));
         }
         Ok(())
     }
 }
 
-/// Writes the earlier revisions of the stacks, and returns the place of the assembly. `given` is the input as the execution has it.
+/// Returns the notice of a run that only [reports](RollbackReport) a rollback after an alarm, or fails with its error.
+pub(crate) async fn report(invocation: &Invocation, run: &Run) -> Result<Option<String>> {
+    if !run.name.starts_with(RollbackReport::PREFIX) {
+        return Ok(None);
+    }
+    match invocation.runs.documents(run).own::<RollbackReport>().await? {
+        Some(RollbackReport { error: Some(cause), .. }) => Err(cause.to_error()),
+        report => Ok(report.as_ref().map(RollbackReport::hint)),
+    }
+}
+
+/// Writes the earlier revisions of the stacks, and returns the place of the assembly.
 pub(crate) async fn read_stacks(
     invocation: &Invocation,
     run: &Run,
-    given: &Value,
     input: &mut DeployInput,
     release: &str,
 ) -> Result<(Location, Members, Rollback)> {
-    let is_after_alarm = run.name.starts_with(AlarmRollback::PREFIX)
-        && invocation.runs.documents(run).own::<AlarmRollback>().await?.is_some_and(|it| it.input == *given);
     let log = invocation.state.log().await?;
     let named = NamedStacks::of(input);
     check_named(&log, &named)?;
     let (logged, found, moment) = Box::pin(target(invocation, &log, input, release)).await?;
-    let is_last = release == PREVIOUS || is_after_alarm;
+    let is_last = release == PREVIOUS;
     let aim = Aim {
         log: &log,
         run: logged,
@@ -96,9 +101,7 @@ pub(crate) async fn read_stacks(
     aim.check_app(&stacks)?;
     let changed = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, &aim)).await?;
-    if !is_after_alarm {
-        aim.check_has_release(&stacks)?;
-    }
+    aim.check_has_release(&stacks)?;
     let adopted: Given =
         stacks.keys().map(|key| (key.clone(), input.existing.of([key.stack.as_str(); 3]))).collect();
     let restorations = restorations(&stacks, &aim.moment, &log, &adopted)?;
@@ -131,7 +134,6 @@ pub(crate) async fn read_stacks(
             .await?;
     let rollback = Rollback {
         moment: aim.moment,
-        is_after_alarm,
         names: changed,
         newer,
         restorations,

@@ -15,6 +15,7 @@ use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::ReleasedExports;
 use cdkd_core::references::imports::RecordAction;
+use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::planning::intent::{
     begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all,
 };
@@ -33,11 +34,15 @@ pub(crate) async fn run_handshake(
     stack: &StackRef,
     planned: &Planned,
     (inside, released): (Vec<RecordKey>, ReleasedExports),
+    staged: &PlannedStacks,
 ) -> Result<(HandshakeResult, StackRef)> {
+    let mut intent = planned.intent();
+    // The records of these producers do not have the new values yet, and this run holds their locks.
+    intent.sources.retain(|source| !staged.has(&source.key));
     let result = Session::work_on(invocation, run, stack, async |session| {
         let participant = Participant::open(session, stack, Some(planned)).await?;
         let effects = HandshakeEffects::new(invocation, vec![participant]);
-        let result = drive(&effects, Handshake::new(vec![planned.intent()], inside, released)).await;
+        let result = drive(&effects, Handshake::new(vec![intent], inside, released)).await;
         // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
         // leads to the records of new nested stacks.
         if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }

@@ -38,7 +38,7 @@ pub(crate) struct PrepareResponse {
     /// For each stack that needs an unchanged one, the stacks that it has to wait for instead.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub needs: BTreeMap<String, BTreeSet<String>>,
-    /// Whether alarms have to be watched before anything is deleted.
+    /// Whether alarms have to be watched before anything is published.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watches: bool,
 }
@@ -74,7 +74,7 @@ pub(crate) async fn deploy(
     let view = View::ahead_of_run(invocation, run, config.deploy()?);
     let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &plan, stacks)).await;
-    let watched_since = plan.guards.triggers.as_ref().map(|_| settings::now());
+    let watched_since = plan.watches_alarms().then(settings::now);
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
     let release = Release::of(&plan)?;

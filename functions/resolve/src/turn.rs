@@ -11,13 +11,14 @@ use cdkd_core::run::documents::release::Release;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
-use cdkd_core::run::steps::resolve::{Changes, PlanDocument, Resolved};
+use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
+use cdkd_core::run::steps::stage::Staged;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result, plan};
 
-use crate::{intent, read, survey};
+use crate::{each, intent, read, survey};
 
 pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
     let documents = invocation.runs.documents(run);
@@ -31,7 +32,11 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     documents.recall_locks().await;
     let mut released = prepared.map(Prepared::released).unwrap_or_default();
     let mut of_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
-    let mut deployment = Box::pin(plan(invocation, run, stack, &config, &of_stack, &released)).await?;
+    let watched = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
+    let staged =
+        if watched { staged(invocation, run, &config, stack).await? } else { PlannedStacks::default() };
+    let mut deployment =
+        Box::pin(plan(invocation, run, stack, &config, &of_stack, (&staged, &released))).await?;
     let mut release = None;
     if prepared.is_some() {
         of_stack.enforce(&mut deployment)?;
@@ -50,7 +55,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         stacks.retain(|key| prepared.is_none_or(|prepared| !prepared.of(key).unchanged));
         let result;
         (result, stack) =
-            intent::run_handshake(invocation, run, &stack, &planned, (stacks, released)).await?;
+            intent::run_handshake(invocation, run, &stack, &planned, (stacks, released), &staged).await?;
         planned.plan.warnings.extend(result.warnings);
         planned.plan.replaced = result.replaced;
         if let Some(untraced) = result.untraced {
@@ -74,10 +79,23 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         noted,
         invocation.state.log_release(release.as_ref())
     )?;
-    // While alarms are watched, the stack stays locked and nothing is deleted.
-    let watches = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
-    let is_watched = watches && resolved.outcome == Changes::Changes;
-    Ok(Resolved { held: resolved.held || is_watched, ..resolved })
+    Ok(Resolved { watched, ..resolved })
+}
+
+/// Returns the outputs of the stacks before this one that are applied and not published.
+async fn staged(
+    invocation: &Invocation,
+    run: &Run,
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<PlannedStacks> {
+    let (documents, before) = (invocation.runs.documents(run), config.before(&stack.key()));
+    let found = Error::collect(each(&before, |key| documents.own_of::<Staged>(key)).await)?;
+    let mut stacks = PlannedStacks::default();
+    for (key, published) in found.into_iter().flatten().flat_map(|staged| staged.stacks) {
+        stacks.add_staged(key, published);
+    }
+    Ok(stacks)
 }
 
 async fn plan(
@@ -86,14 +104,14 @@ async fn plan(
     stack: &StackRef,
     config: &RunConfig,
     prepared: &PreparedStack,
-    released: &ReleasedExports,
+    (staged, released): (&PlannedStacks, &ReleasedExports),
 ) -> Result<Deployment> {
     let mut stack = Box::pin(read::stack(invocation, run, stack, config, Lookups::default())).await?;
     stack.recreate.clone_from(&prepared.recreate);
     stack.retire.clone_from(&prepared.retire);
-    // The producers in this run have been deployed by now, so no planned values are needed.
+    // The producers in this run have been applied by now, so no planned values are needed.
     let view = View::of_run(invocation, run, config.deploy()?);
-    let imported = view.import(stack.key(), &stack.reads(), &PlannedStacks::default(), released).await?;
+    let imported = view.import(stack.key(), &stack.reads(), staged, released).await?;
     let planned = read::plan(invocation, &stack, &imported).await?;
     Ok(Deployment { stack, planned })
 }

@@ -70,7 +70,9 @@ impl AbortResponse {
 pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<AbortResponse> {
     let (run, error) = (&payload.run, payload.error.explain());
     if let Some(stack) = payload.stack {
-        return abort_one(invocation, run, stack, error).await;
+        let (summary, stack, error) = end_stack(invocation, run, stack, error).await?;
+        let response = AbortResponse::new(&error, &[]);
+        return Ok(AbortResponse { outcome: Some(summary.outcome), stack: Some(stack), ..response });
     }
     let error = invocation.runs.documents(run).locate(error).await;
     let left = line::remove_execution(invocation, &run.execution);
@@ -89,13 +91,13 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     Ok(AbortResponse::new(&error, &summaries))
 }
 
-/// Ends the run's part in one stack. The run goes on in its other stacks.
-async fn abort_one(
+/// Ends the run's part in one stack. The run goes on in its other stacks. The error is returned with its place.
+pub(crate) async fn end_stack(
     invocation: &Invocation,
     run: &Run,
     stack: StackRef,
     mut error: Error,
-) -> Result<AbortResponse> {
+) -> Result<(StackSummary, StackRef, Error)> {
     let (documents, key) = (invocation.runs.documents(run), stack.key());
     if !Cause::from(&error).details.contains_key("stack") {
         error = error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str());
@@ -120,8 +122,7 @@ async fn abort_one(
         let stack = documents.write_of(&stack, &ended).await?;
         (ended, stack)
     };
-    let response = AbortResponse::new(&error, &[]);
-    Ok(AbortResponse { outcome: Some(ended.summary.outcome), stack: Some(stack), ..response })
+    Ok((ended.summary, stack, error))
 }
 
 /// Ends the run in all of its stacks, whether it still holds their locks or not, and writes its result.

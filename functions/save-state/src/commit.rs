@@ -11,17 +11,18 @@ use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::finish::{Ended, Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::publish::{self, Evaluation, importable};
 use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::steps::watch::Undone;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::tree::stabilizing_resources;
-use cdkd_core::{Code, Result};
+use cdkd_core::{Code, Error, Result};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use serde::{Deserialize, Serialize};
 
-use crate::stabilization;
 use crate::steps::steps;
 use crate::turn::Turn;
+use crate::{abort, stabilization};
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -41,7 +42,7 @@ fn yes() -> bool {
 
 #[derive(Serialize)]
 pub(crate) struct PublishResponse {
-    stack: StackRef,
+    pub stack: StackRef,
 }
 
 #[derive(Serialize)]
@@ -53,29 +54,34 @@ pub(crate) struct CommitResponse {
 
 /// Makes old and new outputs visible and switches to the new revision, after the apply and before anything is deleted.
 pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef) -> Result<PublishResponse> {
-    let ((), journal) = Session::work_on(invocation, run, &stack, async |session| {
-        let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-        let mut records = session.record().await?;
-        let (planned, evaluation) = evaluate(session, &config, &stack, &records).await?;
-        if let Some(revision) =
-            evaluation.revision_to_write(&planned.plan, &records, records.revision().as_ref())
-        {
-            invocation.state.revisions(&session.key).write(revision).await?;
-        }
-        publish::publish(&mut records, &planned.plan, &evaluation);
-        let before = importable(&records);
-        if records.save().await? && before != importable(&records) {
-            records.index().await;
-        }
-        Ok(())
-    })
-    .await?;
+    let ((), journal) =
+        Session::work_on(invocation, run, &stack, async |session| publish_in(session, &stack).await).await?;
     Ok(PublishResponse { stack: stack.with_journal(journal) })
+}
+
+pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()> {
+    let Session { invocation, run, .. } = session;
+    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
+    let mut records = session.record().await?;
+    let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
+    // The commit of such a stack tells by its own write whether any setting has changed.
+    if !plan.has_steps() && !plan.publishes {
+        return records.save().await.map(drop);
+    }
+    if let Some(revision) = evaluation.revision_to_write(&plan, &records, records.revision().as_ref()) {
+        invocation.state.revisions(&session.key).write(revision).await?;
+    }
+    publish::publish(&mut records, &plan, &evaluation);
+    let before = importable(&records);
+    if records.save().await? && before != importable(&records) {
+        records.index().await;
+    }
+    Ok(())
 }
 
 /// Returns the plan of a stack, and its templates evaluated with the current resources. Dynamic references in
 /// outputs may have to be looked up now, because their parameters were not known when the run was planned.
-async fn evaluate(
+pub(crate) async fn evaluate(
     session: &Session,
     config: &RunConfig,
     stack: &StackRef,
@@ -93,9 +99,15 @@ async fn evaluate(
     Ok((planned, evaluation))
 }
 
-/// Ends the run's part in a stack: saves its revision and record, and unlocks it.
+/// Ends the run's part in a stack: saves its revision and record, and unlocks it. One that is undone gets no new revision.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
+    if stack.documents.contains_key(Undone::NAME) {
+        let undone = invocation.runs.documents(&run).read_of::<Undone>(&stack).await?;
+        let error = Error::from_cause(&undone.error);
+        let (summary, stack, _) = Box::pin(abort::end_stack(invocation, &run, stack, error)).await?;
+        return Ok(CommitResponse { summary, stack });
+    }
     let (saved, is_saved) = oneshot::channel();
     let (documents, key) = (invocation.runs.documents(&run), stack.key());
     let revisions = invocation.state.revisions(&key);

@@ -15,9 +15,9 @@ use cdkd_core::run::{Document as _, Run, StackRef};
 use serde::{Deserialize, Serialize};
 
 use crate::abort::AbortResponse;
-use crate::each;
 use crate::steps::steps_to_report;
 use crate::tidy::tidy;
+use crate::{each, watch};
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -78,6 +78,7 @@ async fn conclude(
     let parts = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
     let ending = Ending { run, config: Some(config), stacks: parts };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
+        let error = Box::pin(watch::report(invocation, run, error, summaries)).await?;
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
         return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));
     }

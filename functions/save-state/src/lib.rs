@@ -8,7 +8,10 @@
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
 //! | `publish` | makes the outputs of a stack visible after its apply |
-//! | `watch` | looks at the alarms of a deploy, and starts a rollback if one has gone off |
+//! | `stage` | shows them only to the stacks of the run, because that watches alarms |
+//! | `watch` | looks at the alarms of a deploy |
+//! | `moveBack` | takes the moves back after an alarm |
+//! | `publishStaged` | makes the outputs of all staged stacks visible |
 //! | `commit` | saves the record and the template of a stack, and unlocks it |
 //! | `abort` | records the actual state of one stack or of all, unlocks, and returns the error of the execution |
 //! | `release` | unlocks stacks that are unchanged or were not started |
@@ -31,6 +34,7 @@ mod log;
 mod moves;
 mod notify;
 mod stabilization;
+mod stage;
 mod steps;
 mod sweep;
 mod templates;
@@ -60,7 +64,10 @@ enum Payload {
     Wait(turn::WaitPayload),
     Signal(turn::SignalPayload),
     Publish { run: Run, stack: StackRef },
+    Stage { run: Run, stack: StackRef },
     Watch(watch::Payload),
+    MoveBack { run: Run, stacks: Vec<StackRef> },
+    PublishStaged { run: Run, stacks: Vec<StackRef> },
     Commit(commit::Payload),
     Abort(abort::Payload),
     Release(abort::Release),
@@ -91,7 +98,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of begin, move, wave, wait, signal, publish, watch, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let hint = "`action` is one of begin, move, wave, wait, signal, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let response = match payload {
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
@@ -105,6 +112,15 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             respond(&Box::pin(commit::publish(&invocation, &run, stack)).await?)
         }
         Payload::Watch(payload) => respond(&Box::pin(watch::watch(payload, &invocation)).await?),
+        Payload::Stage { run, stack } => respond(&commit::PublishResponse {
+            stack: Box::pin(stage::stage(&invocation, &run, &stack)).await?,
+        }),
+        Payload::MoveBack { run, stacks } => {
+            respond(&Box::pin(moves::take_back(&invocation, &run, &stacks)).await.map(|()| Nothing {})?)
+        }
+        Payload::PublishStaged { run, stacks } => {
+            respond(&stage::publish_all(&invocation, &run, &stacks).await.map(|()| Nothing {})?)
+        }
         Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, &invocation)).await?),
         Payload::Abort(payload) => respond(&abort::abort(payload, &invocation).await?),
         Payload::Release(payload) => {
@@ -160,6 +176,10 @@ mod tests {
             json!({"action": "wait", "run": run, "stack": stack, "phase": "cleanUp", "after": ["Db/us-east-1"], "token": "t"}),
             json!({"action": "signal", "run": run, "stack": stack, "succeeded": true, "turn": {"phase": "deploy", "followers": []}}),
             json!({"action": "publish", "run": run, "stack": stack}),
+            json!({"action": "stage", "run": run, "stack": stack}),
+            json!({"action": "watch", "run": run, "until": null, "error": caught}),
+            json!({"action": "moveBack", "run": run, "stacks": [stack]}),
+            json!({"action": "publishStaged", "run": run, "stacks": [stack]}),
             json!({"action": "commit", "run": run, "stack": stack}),
             json!({"action": "abort", "run": run, "stack": stack, "error": caught}),
             json!({"action": "abort", "run": run, "stacks": [], "error": {"Error": "States.Timeout"}}),

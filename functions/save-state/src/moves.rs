@@ -1,23 +1,71 @@
-//! `move` gives resources their new logical ids and stacks in the records.
+//! `move` gives resources their new logical ids and stacks in the records, and `moveBack` takes that back after an alarm.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
+use cdkd_core::name::RecordKey;
 use cdkd_core::run::planning::moves::{Move, changes};
-use cdkd_core::run::steps::begin::note_first_deploy;
+use cdkd_core::run::steps::abort::remove_empty_nested;
+use cdkd_core::run::steps::begin::{Begun, note_first_deploy};
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::{Run, RunOperation, StackRef};
+use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::steps::watch::Undone;
+use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Error, Result};
 
 use crate::each;
+use crate::line::held_by;
 
 /// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let moves = &invocation.runs.documents(run).read::<Prepared>().await?.moves;
-    let with = |counts: fn(&Move, &StackRef) -> bool| -> Vec<&StackRef> {
-        stacks.iter().filter(|stack| moves.iter().any(|it| counts(it, stack))).collect()
-    };
-    let involved = with(|it, stack| it.leaves(&stack.key()) || it.enters(&stack.key()));
-    let departures = each(&involved, |stack| {
+    carry_out(invocation, run, &involved(stacks, moves), moves).await
+}
+
+/// Takes the moves of the run back, if all of their stacks are as these have left them. Otherwise they stay unfinished.
+pub(crate) async fn take_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
+    let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
+    let moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
+    let involved = involved(stacks, moves);
+    if Error::collect(each(&involved, |stack| may_move_back(invocation, run, stack)).await)?.contains(&false)
+    {
+        return Ok(());
+    }
+    Box::pin(carry_out(invocation, run, &involved, moves)).await?;
+    let returns = each(&involved, |stack| {
+        Session::work_on(invocation, run, stack, async |session| {
+            let mut records = session.record().await?;
+            let returns = changes::returns(&session.key, &records.record, moves);
+            session.change(&mut records, returns).await?;
+            let nested = remove_empty_nested(&records.record, &session.found.open);
+            session.change(&mut records, nested).await?;
+            // No abort follows for a stack that only the moves have put on record.
+            let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
+            if is_gone { records.delete().await } else { save(session, &mut records).await }
+        })
+    });
+    Error::collect(returns.await).map(drop)
+}
+
+fn is_started(stack: &StackRef) -> bool {
+    stack.documents.contains_key(PlanDocument::NAME)
+}
+
+async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<bool> {
+    if is_started(stack) && !stack.documents.contains_key(Undone::NAME) {
+        return Ok(false);
+    }
+    // After unfinished moves of an earlier run, the old places are not those of the revision.
+    let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
+    Ok(!begun.is_moving && held_by(invocation, run, &stack.key()).await?.is_some())
+}
+
+fn involved<'s>(stacks: &'s [StackRef], moves: &[Move]) -> Vec<&'s StackRef> {
+    let is_involved = |key: &RecordKey| moves.iter().any(|it| it.leaves(key) || it.enters(key));
+    stacks.iter().filter(|stack| is_involved(&stack.key())).collect()
+}
+
+async fn carry_out(invocation: &Invocation, run: &Run, involved: &[&StackRef], moves: &[Move]) -> Result<()> {
+    let departures = each(involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
             let departures = changes::departures(&session.key, &records.record, moves);
@@ -28,7 +76,8 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
     });
     let in_transit =
         &Error::collect(departures.await)?.into_iter().flat_map(|(states, _)| states).collect::<Vec<_>>();
-    let targets = with(|it, stack| it.enters(&stack.key()) && !it.leaves(&stack.key()));
+    let is_target = |key: &RecordKey| moves.iter().any(|it| it.enters(key) && !it.leaves(key));
+    let targets: Vec<&StackRef> = involved.iter().copied().filter(|stack| is_target(&stack.key())).collect();
     let arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;

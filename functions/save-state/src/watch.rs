@@ -3,11 +3,12 @@
 use cdkd_aws::clients::alarms;
 use cdkd_aws::edge::CaughtError;
 use cdkd_aws::{Invocation, settings};
-use cdkd_core::Result;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::steps::finish::StackSummary;
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::steps::watch::{AlarmRollback, pause};
+use cdkd_core::run::steps::watch::{RollbackReport, error_of_run, pause};
+use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
@@ -15,6 +16,8 @@ pub(crate) struct Payload {
     run: Run,
     /// When the monitoring time ends, as the first look has said.
     until: Option<i64>,
+    /// The first error of a stack. An alarm may have interrupted its apply.
+    error: Option<CaughtError>,
 }
 
 #[derive(Serialize)]
@@ -24,23 +27,40 @@ pub(crate) struct Watched {
     wait: i64,
     /// The error of the run, or null if all alarms are quiet.
     error: Option<CaughtError>,
+    /// Whether the stacks have to be rolled back now.
+    undo: bool,
 }
 
-pub(crate) async fn watch(Payload { run, until }: Payload, invocation: &Invocation) -> Result<Watched> {
+pub(crate) async fn watch(
+    Payload { run, until, error }: Payload,
+    invocation: &Invocation,
+) -> Result<Watched> {
     let (documents, now) = (invocation.runs.documents(&run), settings::now());
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
     let triggers = task.guards.triggers.clone().unwrap_or_default();
     let until = until.unwrap_or(now + i64::from(triggers.monitoring_time_minutes) * 60_000);
-    let Some(trouble) = alarms::trouble(invocation, &triggers, prepared.watched_since).await? else {
-        return Ok(Watched { until, wait: pause(now, until), error: None });
-    };
-    // The rollback gets in line while this run has the stacks, so it takes place even if this run dies now.
-    let rollback = task.options.rollback.then(|| AlarmRollback::of(&run, &task.options));
-    if let Some((run, rollback)) = &rollback {
-        invocation.runs.documents(run).write(rollback).await?;
-        invocation.aws.executions.start(&invocation.settings.region, &run.execution, &rollback.input).await?;
+    let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
+    if alarm.is_none() {
+        let trouble = alarms::trouble(invocation, &triggers, prepared.watched_since).await?;
+        alarm = trouble.map(|trouble| trouble.during_deploy());
     }
-    let error = trouble.after_deploy(&task.options, rollback.as_ref().map(|(run, _)| run.execution.as_str()));
-    Ok(Watched { until, wait: 0, error: Some(CaughtError::from(&error)) })
+    let Some(alarm) = alarm else {
+        return Ok(Watched { until, wait: pause(now, until), error: None, undo: false });
+    };
+    let error = CaughtError::from(&error_of_run(&alarm, &run, &task.options));
+    Ok(Watched { until, wait: 0, error: Some(error), undo: task.options.rollback })
+}
+
+/// If a run that ends with an error has rolled back after an alarm, starts the run that reports it. Returns the error with that outcome.
+pub(crate) async fn report(
+    invocation: &Invocation,
+    run: &Run,
+    error: Error,
+    stacks: &[StackSummary],
+) -> Result<Error> {
+    let Some(report) = RollbackReport::of(run, &error, stacks) else { return Ok(error) };
+    invocation.runs.documents(&RollbackReport::run_of(run)).write(&report).await?;
+    invocation.aws.executions.start(&invocation.settings.region, &report.execution, &report.input).await?;
+    Ok(error.hint(report.hint()))
 }

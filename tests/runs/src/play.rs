@@ -33,11 +33,11 @@ struct Player<'a> {
     saved: Option<Intent>,
     /// The id of the last plan of a destroy, with what that has shown.
     destroy_plan: Option<(Value, Value)>,
-    /// The names of the runs that have deployed a saved plan.
-    approved_runs: BTreeSet<String>,
+    /// Whether all stacks have been rolled back after an alarm, by the release before that deploy.
+    undone_by_alarm: BTreeMap<String, bool>,
     past: Past,
-    /// Whether a stack may have a revision that differs from every version of its app, so that nobody can say what a rollback restores.
-    has_odd_revisions: bool,
+    /// The serials of the resources that have been in a stack which does not expire.
+    lasting: BTreeSet<u64>,
     /// The stacks that a deploy with an expiry may have created.
     may_expire: BTreeSet<StackName>,
 }
@@ -56,9 +56,9 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
         uploads: 0,
         saved: None,
         destroy_plan: None,
-        approved_runs: BTreeSet::new(),
+        undone_by_alarm: BTreeMap::new(),
+        lasting: BTreeSet::new(),
         past: Past::default(),
-        has_odd_revisions: false,
         may_expire: BTreeSet::new(),
     };
     if history.only_moves {
@@ -138,8 +138,7 @@ impl Player<'_> {
         self.account.faults.replace(Faults::new(faults));
         let (mut intent, mut beside) = (intent, beside);
         // The stacks keep their triggers, so a run beside this one may see the alarm too.
-        intent.has_alarm = !self.has_odd_revisions
-            && (intent.has_alarm || beside.as_ref().is_some_and(|(_, it)| it.has_alarm));
+        intent.has_alarm |= beside.as_ref().is_some_and(|(_, it)| it.has_alarm);
         if let Some((_, other)) = &mut beside {
             other.has_alarm = intent.has_alarm;
         }
@@ -201,6 +200,7 @@ impl Player<'_> {
         }
         self.note_past(runs);
         let reason = self.checker.check(self.account, runs)?;
+        self.note_lasting();
         runtime::sleep(Duration::from_secs(fastrand::u64(1..20))).await;
         Ok(reason)
     }

@@ -96,8 +96,6 @@ pub struct Intent {
     pub preview: Option<Preview>,
     /// The plans that the user has seen together with the id that it names.
     pub approved: Option<Value>,
-    /// Whether an alarm has started it, after the deploy of a saved plan.
-    pub undoes_approved_deploy: bool,
     /// Whether it names a saved plan, and then whether anything has happened since that was saved.
     pub is_outdated: Option<bool>,
     /// The name of the execution, if cdkd has started it.
@@ -115,7 +113,7 @@ impl Intent {
         self.input.get("rollbackTo").is_some()
     }
 
-    /// Whether cdkd has started it, after an alarm or an expiry.
+    /// Whether cdkd has started it, after an expiry.
     pub const fn is_unattended(&self) -> bool {
         self.name.is_some()
     }

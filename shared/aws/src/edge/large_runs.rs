@@ -63,13 +63,12 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
     let mut roster: Roster = invocation.runs.documents(&run).read_by_digest().await?;
     roster.note(results)?;
-    let before = watch.then(|| roster.clone());
-    let (phase, mut items) = roster.next_wave(phase, invocation.settings.stacks_per_wave);
-    // After an alarm that has interrupted an apply, the rollback starts even if no stack waits for its clean-up.
-    if let Some(before) = before.filter(|_| phase == Pass::CleanUp && (holds_back || !items.is_empty())) {
-        return Ok(
-            json!({ "run": write(invocation, run, &before).await?, "phase": Pass::Deploy, "items": [], "watch": true }),
-        );
+    let per_wave = invocation.settings.stacks_per_wave;
+    let (phase, mut items) =
+        if watch { (phase, roster.next_wave_of(phase, per_wave)) } else { roster.next_wave(phase, per_wave) };
+    if watch && items.is_empty() {
+        let run = write(invocation, run, &roster).await?;
+        return Ok(json!({ "run": run, "phase": phase, "items": [], "watch": true }));
     }
     for item in &mut items {
         item.cleaned &= !holds_back;

@@ -157,8 +157,13 @@ impl Deploy {
 }
 
 /// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
+///
+/// Only an earlier installation rolls back in a run of its own. Today's does so within the deploy, and says how that has ended.
 async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> Error {
     let Some(execution) = error.details.get("rollback").and_then(|it| it.as_str()) else { return error };
+    if error.hint.as_ref().is_some_and(|hint| hint.starts_with("the rollback has")) {
+        return error;
+    }
     terminal.note(&error.message);
     let Ok(ended) = follow(client, execution, terminal).await else { return error };
     terminal.note(show::summary(&ended.view, terminal).trim_end());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
+use serde_json::Value;
 
 use super::apply::Deploy;
 use super::engine::Engine;
@@ -55,6 +56,13 @@ pub struct DeployOptions<'a> {
     pub undo: Option<&'a UndoneRun>,
 }
 
+impl DeployOptions<'_> {
+    /// Returns the error for which an earlier invocation of this run has begun to roll the stack back.
+    fn cause_of_rollback(&self) -> Option<&Value> {
+        self.undo.filter(|undone| undone.execution == self.execution).map(|undone| &undone.cause)
+    }
+}
+
 impl Engine<'_> {
     /// Carries out a plan up to the clean-up, and undoes it if a step fails.
     pub async fn apply(
@@ -66,36 +74,40 @@ impl Engine<'_> {
         if plan.follows_permissions {
             self.permissions_changed.set(self.host.now());
         }
-        let undone = options.undo.filter(|undone| undone.execution == options.execution);
-        let error = if let Some(UndoneRun { cause, .. }) = undone {
-            Error::from_cause(cause)
-        } else {
-            // Nested stacks are put on record before anything is created in them.
-            let nested = begin_nested(plan, &self.record());
-            self.change(nested).await?;
-            let error = match self.apply_steps(tree, plan, options).await {
-                Ok(End::Done) => {
-                    return Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() });
-                }
-                Ok(End::Later) => return Ok(Worked::More { deletes: 0 }),
-                Err(error) => error,
-            };
-            match after_failure(&error, options.rollback) {
-                AfterFailure::Raise => return Err(error),
-                AfterFailure::Fail => {
-                    let unfinished = unfinished_resources(&self.record());
-                    for logical_id in unfinished {
-                        self.discard_unfinished(&logical_id).await?;
-                    }
-                    return Ok(Worked::Failed(error, UnfinishedState::Failed));
-                }
-                AfterFailure::RollBack => {}
+        if let Some(cause) = options.cause_of_rollback() {
+            return self.roll_back(plan, options, Error::from_cause(cause)).await;
+        }
+        // Nested stacks are put on record before anything is created in them.
+        let nested = begin_nested(plan, &self.record());
+        self.change(nested).await?;
+        let error = match self.apply_steps(tree, plan, options).await {
+            Ok(End::Done) => {
+                return Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() });
             }
-            self.append(vec![Entry::Undo { execution: options.execution.to_owned(), cause: error.cause() }])
-                .await?;
-            error
+            Ok(End::Later) => return Ok(Worked::More { deletes: 0 }),
+            Err(error) => error,
         };
-        match Box::pin(self.undo(plan, undone.is_some())).await {
+        match after_failure(&error, options.rollback) {
+            AfterFailure::Raise => Err(error),
+            AfterFailure::Fail => {
+                let unfinished = unfinished_resources(&self.record());
+                for logical_id in unfinished {
+                    self.discard_unfinished(&logical_id).await?;
+                }
+                Ok(Worked::Failed(error, UnfinishedState::Failed))
+            }
+            AfterFailure::RollBack => self.roll_back(plan, options, error).await,
+        }
+    }
+
+    /// Undoes what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
+    pub async fn roll_back(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
+        let goes_on = options.cause_of_rollback().is_some();
+        if !goes_on {
+            let execution = options.execution.to_owned();
+            self.append(vec![Entry::Undo { execution, cause: error.cause() }]).await?;
+        }
+        match Box::pin(self.undo(plan, goes_on)).await {
             Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
             Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
             Err(second) if is_raised(&second) => Err(second),

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::{IndexMap, IndexSet};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::origins;
@@ -41,7 +42,8 @@ pub struct OutputEntry {
 }
 
 /// What a deploy publishes.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Published {
     /// The values in stored form, by the names of the outputs and by their export names.
     pub outputs: Map<String, Value>,

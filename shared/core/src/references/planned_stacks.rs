@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::export_state::{ReleasedExports, is_within};
-use super::exports::{OutputEntries, OutputEntry};
+use super::exports::{OutputEntries, OutputEntry, Published};
 use super::resolve::{FoundValue, missing_output};
 use super::{abridged, origins};
 use crate::error::{Code, Error, Result};
@@ -36,6 +36,8 @@ struct Member {
 enum Planned {
     NotYet,
     Listing(OutputEntries),
+    /// The stack is applied, and publishes this when the run has watched its alarms.
+    Staged(Published),
     /// The stack cannot be planned. What others read from it counts as known later, so that they do not fail too.
     Failed,
 }
@@ -66,6 +68,17 @@ impl PlannedStacks {
         let released = exported.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
         self.stacks.push(Member { key: key.clone(), names, released, origins, plan: Planned::NotYet });
+    }
+
+    /// Adds a stack that is [applied and not published](crate::run::steps::stage).
+    pub fn add_staged(&mut self, key: RecordKey, published: Published) {
+        self.stacks.push(Member {
+            key,
+            names: published.export_names.iter().cloned().collect(),
+            released: BTreeSet::new(),
+            origins: published.origins.clone(),
+            plan: Planned::Staged(published),
+        });
     }
 
     /// Sets what a stack will publish.
@@ -157,6 +170,7 @@ impl PlannedStacks {
         match &member.plan {
             Planned::NotYet => None,
             Planned::Failed => Some(Ahead::After(member.key.clone())),
+            Planned::Staged(published) => staged(member, published, name),
             Planned::Listing(listing) => {
                 listing.entries.get(name).filter(|entry| entry.export).map(|entry| ahead(member, name, entry))
             }
@@ -173,17 +187,33 @@ impl PlannedStacks {
         let Some(member) = self.stacks.iter().find(|member| member.key == *source && source != own) else {
             return Ok(None);
         };
-        let listing = match &member.plan {
+        let (found, names): (_, Vec<&String>) = match &member.plan {
             Planned::NotYet => return Ok(None),
             Planned::Failed => return Ok(Some(Ahead::After(member.key.clone()))),
-            Planned::Listing(listing) => listing,
+            Planned::Staged(published) => {
+                (staged(member, published, name), published.outputs.keys().collect())
+            }
+            Planned::Listing(listing) => {
+                let found = listing.entries.get(name).map(|entry| ahead(member, name, entry));
+                (found, listing.entries.keys().collect())
+            }
         };
-        if let Some(entry) = listing.entries.get(name) {
-            return Ok(Some(ahead(member, name, entry)));
-        }
-        let names = listing.entries.keys().map(String::as_str);
-        Err(missing_output(source, name, " once this run has deployed it: it will have", names))
+        let names = names.iter().map(|name| name.as_str());
+        found.map(Some).ok_or_else(|| {
+            missing_output(source, name, " once this run has deployed it: it will have", names)
+        })
     }
+}
+
+fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &str) -> Option<Ahead> {
+    let value = published.outputs.get(name)?;
+    Some(Ahead::Value(FoundValue {
+        producer: key.clone(),
+        value: value.clone(),
+        text: published.texts.get(name).cloned(),
+        provenance: origins::find(origins, name, value).cloned(),
+        patch: false,
+    }))
 }
 
 fn ahead(Member { key, origins, .. }: &Member, name: &str, entry: &OutputEntry) -> Ahead {

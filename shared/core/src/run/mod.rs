@@ -14,6 +14,7 @@
 //! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
 //! | [`steps::resolve`] | `plan.json` | the plan of a stack, with the help of [`planning`] |
 //! | [`steps::apply`] | `done/` | what happens after a resource has failed |
+//! | [`steps::stage`], [`steps::watch`] | `staged.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |
 //! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
 //! | [`steps::clean_up`] | `released.json` | how exports that were held are withdrawn |
 //! | [`steps::commit`], [`steps::abort`] | `ended.json` | the final records of a stack, and its summary |

@@ -72,7 +72,7 @@ impl ResourceState {
         self.change_own(|own| own.former_outputs.set((!all.is_empty()).then(|| all.into())));
     }
 
-    fn set_arrival(&mut self, arrival: Option<Arrival>) {
+    pub(crate) fn set_arrival(&mut self, arrival: Option<Arrival>) {
         self.change_own(|own| own.arrival.set(arrival.map(Into::into)));
     }
 

@@ -60,6 +60,13 @@ pub struct Resource {
 }
 
 impl Resource {
+    /// Returns the properties with the tags in an order that does not depend on who has written them.
+    pub fn comparable_properties(&self) -> Value {
+        let mut properties = self.properties.clone();
+        properties["Tags"] = Value::from_iter(self.tags());
+        properties
+    }
+
     /// Returns the value that the resource was given, which may come from another one.
     pub fn value(&self) -> &str {
         match self.type_name.as_str() {

@@ -102,8 +102,7 @@ impl Scene<'_> {
         let bound = |what| (Invariant::PlanIsAnUpperBound, what);
         let is_data =
             before.type_name == QUEUE && self.before.stack(stack).ids.values().any(|id| *id == change.id);
-        let is_refused = (Self::refuses_loss(run)
-            || rule == Some(Rule::NamedDataLoss) && !(intent.is_rollback() && intent.name.is_some()))
+        let is_refused = (Self::refuses_loss(run) || rule == Some(Rule::NamedDataLoss))
             && intent.may_lose.as_ref() != Some(&change.id);
         ensure(!(is_data && is_refused), bound("data is lost although that is refused"), detail)
     }
@@ -145,12 +144,7 @@ impl Scene<'_> {
             let own = own.filter(|(id, it)| {
                 self.before.resources.contains_key(*id) || !self.checker.may_stay.contains(&it.serial)
             });
-            let comparable = |(_, it): (_, &crate::aws::cloud::Resource)| {
-                let mut properties = it.properties.clone();
-                properties["Tags"] = Value::from_iter(it.tags());
-                (it.serial, properties)
-            };
-            own.map(comparable).collect()
+            own.map(|(_, it)| (it.serial, it.comparable_properties())).collect()
         };
         let (before, after) = (own(self.before), own(self.after));
         let as_before = |what| (Invariant::RolledBackMeansAsBefore, what);

@@ -1,5 +1,6 @@
 //! Checks each run against the cloud, and remembers what the stacks have been given.
 
+mod alarms;
 mod changes;
 mod held;
 mod leaving;
@@ -240,6 +241,11 @@ impl Checker {
             .map(|(id, _)| id.clone())
     }
 
+    /// Whether a stack has taken a resource over, instead of creating it.
+    pub fn is_imported(&self, serial: u64) -> bool {
+        self.imported.contains(&serial)
+    }
+
     pub fn is_of_nobody(&self, id: &str) -> bool {
         self.view
             .resources
@@ -292,6 +298,7 @@ impl Checker {
         scene.check_reads()?;
         scene.check_leaving()?;
         scene.check_plans()?;
+        scene.check_alarms()?;
         scene.check_aims()?;
         scene.check_restored()?;
         scene.check_owners()?;
@@ -339,7 +346,8 @@ impl Checker {
                 let was_own =
                     self.former_owners.get(&resource.serial).is_some_and(|it| !it.is_disjoint(&members));
                 let may_return = intent.is_rollback() || self.rolled_back.contains(&resource.serial);
-                if may_return && owners.is_empty() && was_own {
+                let is_free = owners.is_empty() || !STACKS.iter().any(|it| self.view.stack(*it).lists(id));
+                if may_return && is_free && was_own {
                     owners.extend(&intent.stacks);
                 }
                 if intent.is_rollback() && !owners.is_disjoint(&members) {
@@ -553,7 +561,7 @@ impl<'a> Scene<'a> {
             Command::Adopt => run.has_succeeded() && self.before.stack(stack).is_in_cloudformation,
             // A follower that holds no old value is left as it is.
             _ if !run.intent.stacks.contains(&stack) => run.outcome(stack) == "deployed",
-            _ => COMPLETE.contains(&run.outcome(stack)) && !self.keeps_queue_of_earlier_import(run, stack),
+            _ => COMPLETE.contains(&run.outcome(stack)),
         }
     }
 

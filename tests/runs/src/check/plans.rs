@@ -35,7 +35,7 @@ impl Scene<'_> {
     /// Whether a rule lets a run change its stack.
     pub(super) fn is_permitted(&self, run: &Run, rule: Rule) -> bool {
         match rule {
-            Rule::SavedPlan => run.intent.approved.is_some() || run.intent.undoes_approved_deploy,
+            Rule::SavedPlan => run.intent.approved.is_some(),
             Rule::Review | Rule::NoNewQueue => self.reviewed(run).is_some(),
             Rule::NamedDataLoss => true,
         }
@@ -107,7 +107,9 @@ impl Scene<'_> {
     fn is_refused(&self, run: &Run) -> bool {
         let has_changed =
             |outcome: &String| ["deployed", "deletesPending", "destroyed"].contains(&outcome.as_str());
-        run.failure.as_ref().is_some_and(|it| !OF_AWS.contains(&it.code.as_str()))
+        let is_undone =
+            |code: &str| code == "AlarmTriggered" && run.outcomes.values().any(|it| it == "rolledBack");
+        run.failure.as_ref().is_some_and(|it| !OF_AWS.contains(&it.code.as_str()) && !is_undone(&it.code))
             && !run.outcomes.values().any(has_changed)
             && self.changes.iter().all(|change| change.actor.recovers)
     }

@@ -68,7 +68,6 @@ pub(super) struct Undoing<'a> {
     all: &'a Releases,
     /// Whether only this run is to be undone, and no later one.
     is_alone: bool,
-    is_after_alarm: bool,
 }
 
 impl Releases {
@@ -115,8 +114,7 @@ impl Releases {
             }
         }
         meant.retain(|release| Some(release.time) >= last_certain);
-        let is_after_alarm = intent.is_unattended();
-        let is_alone = run.is_none() || is_after_alarm;
+        let is_alone = run.is_none();
         let undoing = |target| {
             let undone = self.undone(target, &named, is_alone);
             let optional = undone.iter().filter(|(stack, since)| self.may_stay_out(**stack, target, since));
@@ -126,7 +124,6 @@ impl Releases {
                 undone,
                 all: self,
                 is_alone,
-                is_after_alarm,
             }
         };
         let mut runs = BTreeSet::new();
@@ -233,9 +230,8 @@ impl Undoing<'_> {
                 || self.optional.contains(stack)
                 || releases.iter().all(|it| !it.is_certain)
         };
-        let has_created_all = !self.is_after_alarm
-            && self.stacks().any(|stack| self.may_destroy(stack))
-            && self.undone.iter().all(is_new_or_untouched);
+        let has_created_all =
+            self.stacks().any(|stack| self.may_destroy(stack)) && self.undone.iter().all(is_new_or_untouched);
         has_created_all || self.undone.iter().any(|(stack, releases)| self.blocks(*stack, releases))
     }
 
@@ -383,6 +379,7 @@ impl Scene<'_> {
             may_be_first: !before.was_deployed
                 || self.runs.iter().any(|it| it.execution != run.execution && it.intent.removes(stack)),
             may_lack_revision: before.exists() && !self.checker.releases.has_revision(stack)
+                || before.is_in_cloudformation
                 || before.was_deployed && before.version.is_none(),
             chosen: intent.chosen(),
             app: intent.settings.as_ref().and_then(|settings| settings.app.clone()),

@@ -245,22 +245,6 @@ impl Scene<'_> {
         })
     }
 
-    /// Whether the rollback after an alarm has kept a queue that is named after an earlier value of an import. The stack is then as
-    /// it was before the deploy, and not as its template says today.
-    pub(super) fn keeps_queue_of_earlier_import(&self, run: &Run, name: StackName) -> bool {
-        let is_after_alarm = run.intent.is_rollback() && run.intent.is_unattended();
-        let Some(stack) = self.published(name).filter(|_| is_after_alarm) else { return false };
-        stack.resources.iter().any(|(slot, resource)| {
-            let id = self.after.stack(name).ids.get(&resource.path(*slot));
-            let kept = id.and_then(|id| self.before.resources.get(id));
-            let names = self.values((name, stack), &resource.name);
-            matches!(resource.name, Source::Import(_) | Source::Read(..))
-                && kept.is_some_and(|it| {
-                    names.iter().all(|word| it.properties["QueueName"] != resource.queue_name(word))
-                })
-        })
-    }
-
     fn check_exports(&self, run: &Run, (name, stack): (StackName, &Stack)) -> Checked {
         let seen = self.after.stack(name);
         for (export, definition) in stack.exports.iter().filter(|_| run.intent.changes_resources()) {

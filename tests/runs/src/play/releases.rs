@@ -4,7 +4,7 @@ use cdkd_core::run::steps::rules::Rules;
 use serde_json::json;
 
 use super::{Player, tidied};
-use crate::app::StackName;
+use crate::app::{STACKS, StackName};
 use crate::aws::reviewer;
 use crate::check::{Invariant, Violation};
 use crate::history::{Destroy, Rollback, Rule};
@@ -26,7 +26,7 @@ impl Player<'_> {
             options,
             ..Intent::default()
         };
-        (!self.has_odd_revisions).then_some(intent)
+        Some(intent)
     }
 
     /// Runs a rollback again that has succeeded. That must change nothing.
@@ -49,37 +49,70 @@ impl Player<'_> {
         }
     }
 
-    /// Plays the rollbacks after alarms, and the destroys of stacks that have expired.
+    /// Plays the runs that cdkd has started: the reports after alarms, and the destroys of stacks that have expired.
     pub(super) async fn run_started(&mut self) -> Result<(), Violation> {
         let started = std::mem::take(&mut self.account.executions.borrow_mut().started);
         for (name, input) in started {
-            let mut intent = Intent { name: Some(name), input, ..Intent::default() };
+            let intent = Intent { name: Some(name), input, ..Intent::default() };
             if intent.is_rollback() {
-                (intent.command, intent.machine) = (Command::Deploy, "deploy");
-                intent.options = serde_json::from_value(intent.input["options"].clone()).unwrap_or_default();
-                intent.undoes_approved_deploy =
-                    self.approved_runs.iter().any(|run| intent.input["rollbackTo"] == format!("{run}~1"));
+                self.report(Intent { machine: "deploy", ..intent }).await?;
             } else {
-                (intent.command, intent.machine) = (Command::Destroy, "destroy");
-                intent.stacks = intent.named_stacks();
-                if !intent.stacks.is_subset(&self.may_expire) {
-                    return Err(Violation::new(
-                        Invariant::GuardsHold,
-                        "a lasting stack expires",
-                        &intent.input.to_string(),
-                    ));
-                }
+                let stacks = intent.named_stacks();
+                self.expire(Intent { command: Command::Destroy, machine: "destroy", stacks, ..intent })
+                    .await?;
             }
-            self.run(intent, None, &[]).await?;
         }
         Ok(())
+    }
+
+    /// The run that scripts wait for after an alarm changes nothing, and succeeds if no stack has kept the new release.
+    async fn report(&self, intent: Intent) -> Result<(), Violation> {
+        self.account.faults.take();
+        let run = Run::execute(intent).await;
+        let is_undone = self.undone_by_alarm.get(run.intent.input["rollbackTo"].as_str().unwrap_or_default());
+        let has_changed = !self.account.cloud.borrow().changes.is_empty();
+        if has_changed || is_undone.is_some_and(|is_undone| *is_undone != run.has_succeeded()) {
+            let what = "the report after an alarm is wrong";
+            return Err(Violation::new(
+                Invariant::RolledBackMeansAsBefore,
+                what,
+                &format!("{:?}", run.failure),
+            ));
+        }
+        Ok(())
+    }
+
+    /// An expiry deletes only what was created to expire.
+    async fn expire(&mut self, intent: Intent) -> Result<(), Violation> {
+        if !intent.stacks.is_subset(&self.may_expire) {
+            return Err(Violation::new(
+                Invariant::GuardsHold,
+                "a lasting stack expires",
+                &intent.input.to_string(),
+            ));
+        }
+        let mut lasting = self.checker.view.resources.clone();
+        lasting.retain(|_, it| self.lasting.contains(&it.serial) || self.checker.is_imported(it.serial));
+        self.run(intent, None, &[]).await?;
+        match lasting.keys().find(|id| !self.checker.view.resources.contains_key(*id)) {
+            Some(id) => Err(Violation::new(Invariant::GuardsHold, "a lasting resource expires", id)),
+            None => Ok(()),
+        }
+    }
+
+    /// Notes the resources that are in stacks which do not expire. They must not, wherever they move.
+    pub(super) fn note_lasting(&mut self) {
+        let view = &self.checker.view;
+        let stacks =
+            STACKS.into_iter().filter(|it| !self.may_expire.contains(it) && view.stack(*it).was_deployed);
+        let ids = stacks.flat_map(|stack| view.stack(stack).ids.values());
+        self.lasting.extend(ids.filter_map(|id| Some(view.resources.get(id)?.serial)));
     }
 
     /// Adds runs to the past. The checker has not seen them yet.
     pub(super) fn note_past(&mut self, runs: &[Run]) {
         for run in runs {
             let intent = &run.intent;
-            self.has_odd_revisions |= intent.input.get("forget").is_some();
             // A change of the owner ends the expiry.
             let app = intent.settings.as_ref().map(|settings| &settings.app).filter(|_| runs.len() == 1);
             for stack in intent.chosen().into_iter().filter(|stack| run.outcome(*stack) == "deployed") {
@@ -88,8 +121,11 @@ impl Player<'_> {
                     self.may_expire.remove(&stack);
                 }
             }
-            if intent.approved.is_some() {
-                self.approved_runs.insert(run.name().to_owned());
+            if run.failure.as_ref().is_some_and(|it| it.code == "AlarmTriggered") {
+                let is_as_before =
+                    |outcome: &String| ["rolledBack", "notStarted", "unchanged"].contains(&outcome.as_str());
+                self.undone_by_alarm
+                    .insert(format!("{}~1", run.name()), run.outcomes.values().all(is_as_before));
             }
             // A saved plan keeps its expiry.
             if intent.input.get("expireIn").is_some() {

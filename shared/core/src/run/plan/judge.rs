@@ -130,6 +130,7 @@ impl Judge<'_> {
             let mut prepared = self.prepared(stack, deployment);
             if !plan.is_dry_run() {
                 prepared.warnings.extend(warnings_of(&stranded, stack.key()));
+                prepared.warnings.extend(plan.warnings_of_alarms(stack));
             }
             prepared.follows_permissions = after_permissions.contains(stack.key());
             let errors = plan.check_consumers(deployment, self.around, &mut prepared);

@@ -4,6 +4,7 @@
 //! A dry run, a deploy, an adoption, a rollback, an expiry and a destroy differ only in what they do with the verdict. Everything
 //! that people and the review function see is made from [`RunPlan::views`].
 
+mod alarms;
 mod bound;
 mod consumers;
 mod data;

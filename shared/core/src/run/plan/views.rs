@@ -75,6 +75,7 @@ impl RunPlan<'_> {
             view.changes |= stack.reason().leaves();
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
             view.warnings.extend(warnings_of(&stranded, stack.key()));
+            view.warnings.extend(self.warnings_of_alarms(stack));
             if self.config.action() == Action::Rollback {
                 show::mask_restored_secrets(&mut view, stack.plan());
             }

@@ -43,6 +43,7 @@ pub fn check_size(stacks: usize, most: usize) -> Result<()> {
 pub enum Pass {
     Recover,
     Deploy,
+    Undo,
     CleanUp,
     Destroy,
 }
@@ -76,6 +77,13 @@ struct Entry {
     had_turn: bool,
 }
 
+impl Entry {
+    /// Whether nothing in the stack can have a value that this run has produced.
+    fn is_as_before(&self) -> bool {
+        self.progress != Progress::Held && self.row.as_ref().is_none_or(|row| row.outcome != Outcome::Failed)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Progress {
@@ -83,6 +91,8 @@ enum Progress {
     None,
     /// It is applied, and its clean-up waits for the others.
     Held,
+    /// It is rolled back, and stays locked because the run watches alarms.
+    Undone,
     /// It is applied, and its deletes wait for the next run.
     Applied,
     /// It is applied and cleaned up, unchanged, or destroyed.
@@ -206,6 +216,9 @@ impl Roster {
             let entry = self.entry(&r#ref.key())?;
             entry.progress = match (pass, end.succeeded) {
                 (Some(Pass::Deploy), true) if end.held.is_some() => Progress::Held,
+                (Some(Pass::Deploy), false) if end.held.is_some() => Progress::Undone,
+                (Some(Pass::Undo), true) => Progress::Undone,
+                (Some(Pass::Undo), false) if end.held.is_none() => Progress::None,
                 (Some(Pass::Deploy), true) if end.cleaned_up.is_none() => Progress::Applied,
                 (Some(Pass::CleanUp), false) => Progress::Applied,
                 (_, true) => Progress::Done,
@@ -219,6 +232,16 @@ impl Roster {
 
     /// Returns the next wave with its pass. It is empty if all stacks are through. After a deploy, its clean-up follows.
     pub fn next_wave(&mut self, pass: Pass, per_wave: usize) -> (Pass, Vec<Item>) {
+        let wave = self.next_wave_of(pass, per_wave);
+        if wave.is_empty() && pass == Pass::Deploy {
+            self.next_wave(Pass::CleanUp, per_wave)
+        } else {
+            (pass, wave)
+        }
+    }
+
+    /// Returns the next wave of a pass. It is empty if all stacks are through with that.
+    pub fn next_wave_of(&mut self, pass: Pass, per_wave: usize) -> Vec<Item> {
         if self.pass.replace(pass) != Some(pass) {
             self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
         }
@@ -230,17 +253,22 @@ impl Roster {
                 Pass::Recover => &[][..],
                 Pass::Deploy => &entry.needs,
                 Pass::CleanUp => &entry.users,
-                Pass::Destroy => needing,
+                Pass::Undo | Pass::Destroy => needing,
             };
             let (after, earlier): (Vec<String>, Vec<String>) =
                 before.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
             let progress = |id: &String| self.stacks.get(id).map_or(Progress::None, |it| it.progress);
-            let is_applied = |id: &String| progress(id) != Progress::None;
+            let is_applied = |id: &String| !matches!(progress(id), Progress::None | Progress::Undone);
             let cleaned = pass == Pass::CleanUp
                 && needing.iter().all(is_applied)
                 && earlier.iter().all(|id| progress(id) == Progress::Done);
             // Otherwise a stack before it has failed, and it is not started.
-            if pass == Pass::CleanUp || earlier.iter().all(is_applied) {
+            let may_start = match pass {
+                Pass::CleanUp => true,
+                Pass::Undo => earlier.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before),
+                Pass::Recover | Pass::Deploy | Pass::Destroy => earlier.iter().all(is_applied),
+            };
+            if may_start {
                 let item = Item {
                     id: id.clone(),
                     r#ref: entry.r#ref.clone(),
@@ -259,20 +287,22 @@ impl Roster {
             }
             self.stacks[&id].had_turn = true;
         }
-        if wave.is_empty() && pass == Pass::Deploy {
-            self.next_wave(Pass::CleanUp, per_wave)
-        } else {
-            (pass, wave)
-        }
+        wave
     }
 
     /// Returns the ids of the stacks that wait for their turn in a pass, in their order.
     fn waiting(&self, pass: Pass) -> Vec<String> {
-        let wanted = if pass == Pass::CleanUp { Progress::Held } else { Progress::None };
+        let wanted: &[Progress] = match pass {
+            Pass::Undo => &[Progress::Held],
+            Pass::CleanUp => &[Progress::Held, Progress::Undone],
+            Pass::Recover | Pass::Deploy | Pass::Destroy => &[Progress::None],
+        };
         let mut all: Vec<_> =
-            self.stacks.iter().filter(|(_, it)| !it.had_turn && it.progress == wanted).collect();
-        if pass == Pass::CleanUp {
-            all.sort_by_key(|(_, entry)| entry.rank);
+            self.stacks.iter().filter(|(_, it)| !it.had_turn && wanted.contains(&it.progress)).collect();
+        match pass {
+            Pass::Undo => all.reverse(),
+            Pass::CleanUp => all.sort_by_key(|(_, entry)| entry.rank),
+            Pass::Recover | Pass::Deploy | Pass::Destroy => {}
         }
         all.into_iter().map(|(id, _)| id.clone()).collect()
     }

@@ -13,6 +13,7 @@ use crate::run::{Document, document};
 #[serde(rename_all = "camelCase")]
 pub enum Phase {
     Deploy,
+    Undo,
     CleanUp,
     Destroy,
 }
@@ -22,6 +23,7 @@ impl Phase {
     pub fn name<D: Document>(self) -> String {
         let phase = match self {
             Self::Deploy => "deploy",
+            Self::Undo => "undo",
             Self::CleanUp => "clean-up",
             Self::Destroy => "destroy",
         };

@@ -29,6 +29,9 @@ pub struct Begun {
     /// Whether an earlier run has left work that this one finishes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovers: bool,
+    /// Whether an earlier run has left moves that are not finished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_moving: bool,
     /// The revision that the record has named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
@@ -55,6 +58,7 @@ impl Begun {
             version: records.stored("").map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
+            is_moving: records.record.has_unfinished_moves(),
             at: 0,
             retained: retained(&records.record),
             revision: records.revision(),

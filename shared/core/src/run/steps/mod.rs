@@ -11,4 +11,5 @@ pub mod publish;
 pub mod resolve;
 pub mod rewrite;
 pub mod rules;
+pub mod stage;
 pub mod watch;

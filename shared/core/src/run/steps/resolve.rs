@@ -158,6 +158,7 @@ impl PlanDocument {
 
 /// The response of `resolve` for one stack. The next steps depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the response")]
 pub struct Resolved {
     pub outcome: Changes,
     /// The number of steps before outputs and exports are published.
@@ -172,6 +173,9 @@ pub struct Resolved {
     /// Whether the stack has a proxy stack, which must not wait for these deletes to get the new exports.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub proxy: bool,
+    /// Whether the run watches alarms, so that the stack is [staged](super::stage) instead of published.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watched: bool,
     pub stack: StackRef,
 }
 
@@ -196,6 +200,7 @@ impl Resolved {
                 || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
+            watched: false,
             stack: StackRef { revision: None, ..stack },
         }
     }

@@ -1,19 +1,20 @@
-//! `watch` looks at the alarms of a deploy after its stacks are deployed, and before anything is deleted. An alarm also interrupts an
-//! apply, and `watch` then starts the rollback of the other stacks.
+//! `watch` looks at the alarms of a deploy after its stacks are applied and [staged](super::stage), and before any is published. An
+//! alarm also interrupts an apply. The run then undoes all of its stacks as it undoes one that has failed, consumers first, and takes
+//! its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::finish::{Outcome, StackSummary};
 use crate::digest::Digest;
-use crate::error::{Code, Error};
+use crate::error::{Cause, Code, Error};
 use crate::input::execution::StartDeploy;
-use crate::input::options::{LockTimeout, OnExportChange, OnExportRemoval, Options};
+use crate::input::options::{OnExportChange, Options};
+use crate::references::abridged;
 use crate::run::{Run, document};
 
 /// The seconds between two looks. The history of an alarm tells what has happened in between.
 const PAUSE: i64 = 20;
-/// How many seconds a rollback waits for the deploy to unlock its stacks.
-const WAIT_IN_LINE: u32 = 3600;
 
 /// What is wrong with an alarm.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
@@ -34,27 +35,27 @@ impl Trouble {
         )
     }
 
-    /// Returns the error of a stack whose apply is interrupted.
-    pub fn during_apply(&self) -> Error {
-        Error::new(Code::AlarmTriggered, format!("{self}, so the deploy is interrupted"))
+    /// Returns the error of a deploy that has begun to change its stacks.
+    pub fn during_deploy(&self) -> Error {
+        Error::new(Code::AlarmTriggered, format!("{self}, so the deploy has failed"))
     }
+}
 
-    /// Returns the error of a deploy whose stacks are deployed or interrupted. `rollback` is the execution that undoes it, if there is one.
-    pub fn after_deploy(&self, options: &Options, rollback: Option<&str>) -> Error {
-        let Some(execution) = rollback else {
-            let flag =
-                if options.on_export_change == OnExportChange::Follow { " --update-consumers" } else { "" };
-            return Error::new(
-                Code::AlarmTriggered,
-                format!("{self}; the stacks stay as they are, and nothing was deleted"),
-            )
-            .hint(format!("go back with `cdkdctl rollback{flag}`, or deploy again"));
-        };
-        let name = execution.rsplit(':').next().unwrap_or_default();
-        Error::new(Code::AlarmTriggered, format!("{self}, so the run `{name}` rolls the deploy back"))
-            .hint(format!("`cdkdctl logs {name}` shows how that has ended"))
-            .detail("rollback", execution)
+/// Returns the error of a run in which an alarm has gone off. `alarm` comes from [`Trouble::during_deploy`].
+pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
+    let error = Error::new(Code::AlarmTriggered, alarm.message());
+    if options.rollback {
+        return error.detail("rollback", RollbackReport::run_of(run).execution);
     }
+    let flag = if options.on_export_change == OnExportChange::Follow { " --update-consumers" } else { "" };
+    error.hint(format!(
+        "the stacks stay as they are, and nothing was deleted: go back with `cdkdctl rollback{flag}`, or deploy again"
+    ))
+}
+
+/// Returns the error with which a stack is undone that was applied when the alarm went off.
+pub fn error_of_stack() -> Error {
+    Error::new(Code::AlarmTriggered, "an alarm has gone off, so the stack is rolled back")
 }
 
 /// Returns the seconds until the next look, which are 0 when the time is over. Both times are milliseconds since 1970.
@@ -62,44 +63,78 @@ pub fn pause(now: i64, until: i64) -> i64 {
     ((until - now + 999) / 1000).clamp(0, PAUSE)
 }
 
-/// The document `alarm.json`. Only functions can write it, so it shows that cdkd itself has asked for a rollback.
+/// The document `undone.json` of a stack that is rolled back, and stays locked while the run may have to roll back others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AlarmRollback {
-    /// The ARN and the input of the rollback.
+pub struct Undone {
     pub execution: String,
-    pub input: Value,
+    /// The cause with which the stack ends.
+    pub error: Value,
 }
 
-document!(AlarmRollback, "alarm.json", execution);
+document!(Undone, "undone.json", execution);
 
-impl AlarmRollback {
+/// The document `report.json` of the run `alarm-…`. Scripts wait for that run to learn how the rollback after an alarm has ended. It
+/// changes nothing, and ends as this document says.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RollbackReport {
+    /// The ARN and the input of that run.
+    pub execution: String,
+    pub input: Value,
+    /// Its error, unless the rollback has succeeded.
+    pub error: Option<Cause>,
+}
+
+document!(RollbackReport, "report.json", execution);
+
+impl RollbackReport {
     /// How the name of such a run begins.
     pub const PREFIX: &str = "alarm-";
+    pub const SUCCESS: &str = "the rollback has succeeded, and the stacks are as they were before";
 
-    /// Returns the rollback of a deploy with these options, and its run. Each try gets the same.
-    pub fn of(deploy: &Run, options: &Options) -> (Run, Self) {
+    /// Returns the run that reports on a deploy.
+    pub fn run_of(deploy: &Run) -> Run {
         let name: String =
             format!("{}{}", Self::PREFIX, Digest::of(deploy.execution.as_bytes())).chars().take(30).collect();
         let machine = deploy.execution.rsplit_once(':').map_or("", |(machine, _)| machine);
-        let Options { cfn_fallback, on_export_change, service_calls, stack_concurrency, .. } = *options;
-        let lock_timeout = LockTimeout { lock_wait_seconds: WAIT_IN_LINE, supersede: false };
+        Run::new(format!("{machine}:{name}"), name, deploy.operation)
+    }
+
+    /// Returns the report on a deploy that ends with an error and these stacks, if it has rolled back after an alarm.
+    pub fn of(deploy: &Run, error: &Error, stacks: &[StackSummary]) -> Option<Self> {
+        if error.code() != Code::AlarmTriggered {
+            return None;
+        }
+        let execution = Self::run_of(deploy).execution;
+        if *error.details().get("rollback")? != execution {
+            return None;
+        }
+        let is_as_before = |stack: &&StackSummary| {
+            matches!(stack.outcome, Outcome::RolledBack | Outcome::NotStarted | Outcome::Unchanged)
+        };
+        let left: Vec<String> =
+            stacks.iter().filter(|stack| !is_as_before(stack)).map(|stack| stack.key().to_string()).collect();
+        let error = (!left.is_empty()).then(|| {
+            let message = format!("the rollback has not brought back {}", abridged(&left, 10, ", "));
+            let hint = format!(
+                "`cdkdctl logs {}` says why, and `cdkdctl rollback` goes back from here",
+                deploy.name
+            );
+            Cause::from(&Error::new(Code::CannotRollBack, message).hint(hint))
+        });
         let input = StartDeploy {
             rollback_to: Some(format!("{}~1", deploy.name)),
-            options: Options {
-                cfn_fallback,
-                on_export_change,
-                // Another stack may have begun to import a new export, and must not keep the rest from going back.
-                on_export_removal: OnExportRemoval::Retire,
-                service_calls,
-                stack_concurrency,
-                lock_timeout,
-                ..Options::default()
-            },
             started_by: "an alarm".to_owned(),
             ..StartDeploy::default()
         };
-        let run = Run::new(format!("{machine}:{name}"), name, deploy.operation);
-        (run.clone(), Self { execution: run.execution, input: json!(input) })
+        Some(Self { execution, input: json!(input), error })
+    }
+
+    /// Returns the hint for the error of the deploy.
+    pub fn hint(&self) -> String {
+        self.error.as_ref().map(Cause::to_error).map_or_else(
+            || Self::SUCCESS.to_owned(),
+            |error| format!("{}: {}", error.message(), error.hint_text().unwrap_or_default()),
+        )
     }
 }
 

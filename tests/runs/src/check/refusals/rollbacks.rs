@@ -42,10 +42,8 @@ impl PlannedStacks<'_> {
             "DeployedByCloudFormation" => {
                 any(&|_, stack| self.scene.before.stack(stack).is_in_cloudformation)
             }
-            // The rollback after an alarm deletes a new stack in spite of its protection.
             "TerminationProtected" => {
-                !intent.is_unattended()
-                    && any(&|undoing, stack| undoing.may_destroy(stack) && self.is_protected(stack))
+                any(&|undoing, stack| undoing.may_destroy(stack) && self.is_protected(stack))
             }
             "UnsupportedStateVersion" => any(&|_, stack| self.scene.before.stack(stack).is_of_newer_tool),
             _ => false,

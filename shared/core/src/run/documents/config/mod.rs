@@ -29,6 +29,7 @@ use crate::revision::history::Occasion;
 use crate::run::plan::{Action, Guards, StackReason};
 use crate::run::queue::order;
 use crate::run::{Run, document};
+use crate::schedule::reachable;
 use crate::state::tree::key_of;
 use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
@@ -226,6 +227,15 @@ impl RunConfig {
     pub fn reads_from_run(&self, key: &RecordKey) -> bool {
         let mut stacks = self.levels.iter().flatten();
         stacks.any(|stack| stack.stack == key.stack && stack.region == key.region && !stack.needs.is_empty())
+    }
+
+    /// Returns the stacks of the run for which one waits, directly or through others.
+    pub fn before(&self, key: &RecordKey) -> Vec<RecordKey> {
+        let stacks: BTreeMap<String, &StackOfLevel> =
+            self.levels.iter().flatten().map(|stack| (order::id(&stack.key()), stack)).collect();
+        let needs = |id: &String| stacks.get(id).map(|stack| stack.needs.clone()).unwrap_or_default();
+        let all = reachable(needs(&order::id(key)), needs);
+        all.iter().filter_map(|id| stacks.get(id)).map(|stack| stack.key()).collect()
     }
 
     /// Returns what the run is for.

@@ -4,6 +4,7 @@
 //!    leaves for another stack becomes a pending delete there, which is never deleted.
 //! 2. Once all of these are saved, [`arrivals`] are written straight into the records, where other stacks can see them. From this
 //!    write on, the resource belongs to its new stack.
+//! 3. The deploy of the stacks finishes the moves. Those that are taken back after an alarm need none, and end with [`returns`].
 
 use std::collections::BTreeSet;
 
@@ -171,6 +172,29 @@ pub fn arrivals(
         let dependencies: IndexSet<String> = state.dependencies().into_iter().chain(arrived).collect();
         state.set_dependencies(&Vec::from_iter(dependencies));
         changes.push(Change::Put { logical_id: user.to_owned(), state });
+    }
+    changes
+}
+
+/// Returns the changes that finish [reversed](Move::reversed) moves, once all resources have arrived. The revisions of their stacks have
+/// never stopped naming these places.
+pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for moved in reversed.iter().filter(|moved| moved.enters(key)) {
+        let logical_id = moved.to.logical_id.clone();
+        let is_it =
+            |state: &ResourceState| state.physical_id() == moved.physical_id && state.arrival().is_some();
+        let Some(mut state) = record.resource(&logical_id).filter(is_it) else { continue };
+        state.set_arrival(None);
+        changes.push(Change::Put { logical_id, state });
+    }
+    for (left, to) in record.departures() {
+        let is_it = |moved: &Move| {
+            moved.leaves(key) && moved.to == to && moved.physical_id == left.state.physical_id()
+        };
+        if reversed.iter().any(is_it) {
+            changes.push(Change::Forget(left));
+        }
     }
     changes
 }

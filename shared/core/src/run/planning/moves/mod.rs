@@ -65,6 +65,18 @@ impl Move {
         self.region == key.region && self.to.stack == key.stack
     }
 
+    /// Returns the move that takes this one back. What the run has created and retained at the old place makes room.
+    #[must_use]
+    pub fn reversed(&self) -> Self {
+        Self {
+            from: self.to.clone(),
+            to: self.from.clone(),
+            nested: IndexMap::new(),
+            displaces: true,
+            ..self.clone()
+        }
+    }
+
     fn crosses(&self) -> bool {
         self.from.stack != self.to.stack
     }

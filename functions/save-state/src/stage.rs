@@ -1,0 +1,48 @@
+//! `stage` keeps the outputs of a stack within the run while that watches alarms, and `publishStaged` makes them visible afterwards.
+
+use cdkd_aws::Invocation;
+use cdkd_aws::store::stack::Session;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::steps::stage::{self, Staged};
+use cdkd_core::run::steps::watch::Undone;
+use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::{Code, Result};
+
+use crate::commit::{evaluate, publish_in};
+use crate::{all_of, each};
+
+/// Returns the stack with the document that has its outputs.
+pub(crate) async fn stage(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<StackRef> {
+    let documents = invocation.runs.documents(run);
+    let (stack, journal) = Session::work_on(invocation, run, stack, async |session| {
+        let config = documents.read::<RunConfig>().await?;
+        let mut records = session.record().await?;
+        let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
+        let staged = stage::stage(&mut records, &planned.plan, &evaluation, &run.execution);
+        records.save().await?;
+        documents.write_of(stack, &staged).await
+    })
+    .await?;
+    Ok(stack.with_journal(journal))
+}
+
+/// Publishes the stacks that are staged and were not rolled back.
+pub(crate) async fn publish_all(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
+    let is_staged = |stack: &&StackRef| {
+        stack.documents.contains_key(Staged::NAME) && !stack.documents.contains_key(Undone::NAME)
+    };
+    let staged: Vec<&StackRef> = stacks.iter().filter(is_staged).collect();
+    all_of(each(&staged, |stack| Box::pin(publish(invocation, run, stack))).await)
+}
+
+/// A stack whose rollback has failed is left as it is. It is unlocked by now, unless that has failed too.
+async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
+    let published = Session::work_on(invocation, run, stack, async |session| {
+        let is_half_undone = session.found.undo.as_ref().is_some_and(|undo| undo.execution == run.execution);
+        if is_half_undone { Ok(()) } else { publish_in(session, stack).await }
+    });
+    match published.await {
+        Err(error) if error.code() == Code::LockLostError => Ok(()),
+        other => other.map(drop),
+    }
+}

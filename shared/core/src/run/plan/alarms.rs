@@ -1,0 +1,55 @@
+//! Says before a deploy what the rollback after an alarm could not bring back.
+
+use super::{RunPlan, StackPlan};
+use crate::plan::{Operation, Phase, Step, is_deleted_first, kept_by_aws};
+use crate::schema;
+
+/// Whether a step may delete its resource before the alarms are watched, to make room for the replacement.
+fn deletes_early(step: &Step) -> bool {
+    let is_first = |old| is_deleted_first(step.policy, old, &step.type_name);
+    step.phase != Phase::CleanUp && step.removes() && step.before.as_ref().is_some_and(is_first)
+}
+
+/// Returns the properties that a step sets for the first time, and that no update can remove again.
+fn irremovable(step: &Step) -> Vec<String> {
+    let before = step.before.as_ref().filter(|_| step.operation == Operation::Update);
+    let found = before.zip(schema::lookup(&step.type_name));
+    found.map(|(before, schema)| kept_by_aws(&schema, &step.desired, before.properties())).unwrap_or_default()
+}
+
+impl RunPlan<'_> {
+    /// Whether the run has alarms, and changes anything that could set them off.
+    pub fn watches_alarms(&self) -> bool {
+        let changes = |stack: &StackPlan| stack.plan().has_steps() || stack.plan().publishes;
+        self.guards.triggers.is_some() && self.stacks.iter().any(changes)
+    }
+
+    fn rolls_back_on_alarms(&self) -> bool {
+        self.guards.triggers.is_some() && self.config.deploy().is_ok_and(|task| task.options.rollback)
+    }
+
+    /// Whether the resource of a step may be gone when an alarm asks for it again.
+    pub(super) fn is_lost_before_alarm(&self, step: &Step) -> bool {
+        self.rolls_back_on_alarms() && deletes_early(step)
+    }
+
+    /// Returns a warning for each step of a stack that an alarm could not undo entirely.
+    pub(super) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
+        let warning = |step: &Step| {
+            let id = &step.logical_id;
+            if deletes_early(step) {
+                return Some(format!(
+                    "a replacement of `{id}` deletes it first, so after an alarm it can only be created anew"
+                ));
+            }
+            let kept = irremovable(step);
+            (!kept.is_empty()).then(|| {
+                format!(
+                    "after an alarm, `{id}` keeps its new {}, which no update can remove",
+                    kept.join(", ")
+                )
+            })
+        };
+        stack.plan().applies.iter().filter(|_| self.rolls_back_on_alarms()).filter_map(warning).collect()
+    }
+}

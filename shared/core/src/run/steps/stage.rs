@@ -1,0 +1,35 @@
+//! `stage` takes the place of [`super::publish`] while a run [watches alarms](super::watch).
+//!
+//! The new outputs go into a document of the run, from which its later stacks read them. The records go on serving the earlier ones. So
+//! no stack outside of the run gets a value that an alarm would take away again.
+
+use serde::{Deserialize, Serialize};
+
+use super::publish::{Evaluation, publish};
+use crate::name::RecordKey;
+use crate::plan::Plan;
+use crate::references::exports::Published;
+use crate::run::document;
+use crate::state::stack_records::StackRecords;
+
+/// The document `staged.json` of a stack that is applied and not published.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Staged {
+    pub execution: String,
+    /// What the stack and each of its nested stacks are going to publish.
+    pub stacks: Vec<(RecordKey, Published)>,
+}
+
+document!(Staged, "staged.json", execution);
+
+/// Returns the outputs of a stack after its apply, and notes in its records which resources these name. If the run dies before it
+/// publishes, other stacks hold such resources although no export names them.
+pub fn stage(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, execution: &str) -> Staged {
+    let mut published = records.clone();
+    publish(&mut published, plan, evaluation);
+    let exposed = &records.record.exposed() | &published.record.exposed();
+    records.record.set_exposed(exposed);
+    let stacks =
+        evaluation.stacks.iter().map(|(path, stack)| (records.key_of(path), stack.published.clone()));
+    Staged { execution: execution.to_owned(), stacks: stacks.collect() }
+}

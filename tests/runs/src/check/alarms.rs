@@ -1,0 +1,72 @@
+//! Checks that an alarm fails the deploy that watches it, and that the cloud is then as it was before, apart from retained resources.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::view::View;
+use super::{Checked, Invariant, Scene, ensure};
+use crate::app::{STACKS, StackName};
+use crate::run::{Command, Run};
+
+impl Scene<'_> {
+    pub(super) fn check_alarms(&self) -> Checked {
+        let [run] = self.runs else { return Ok(()) };
+        let intent = &run.intent;
+        let watches = intent.settings.as_ref().is_some_and(|settings| settings.watches_alarm);
+        let has_acted = self.changes.iter().any(|change| !change.actor.recovers);
+        if intent.command != Command::Deploy || !intent.has_alarm || !watches || !has_acted || !self.is_calm()
+        {
+            return Ok(());
+        }
+        let what = (Invariant::GuardsHold, "a deploy succeeds although its alarm has gone off");
+        ensure(!run.has_succeeded(), what, || format!("{:?}", run.outcomes))?;
+        // What an earlier run has left half done is finished or mended first, and stays so.
+        let members = self.checker.members(run);
+        let was_at_rest =
+            |stack: &StackName| self.checker.is_settled(*stack) && !self.before.stack(*stack).has_journal;
+        if !intent.options.rollback || !members.iter().all(was_at_rest) {
+            return Ok(());
+        }
+        self.check_cloud_is_as_before()?;
+        STACKS.into_iter().try_for_each(|stack| self.check_stack_is_as_before(run, stack))
+    }
+
+    /// Whether a resource is new, and its template retains it.
+    fn is_new_and_retained(&self, id: &str) -> bool {
+        let is_retained =
+            self.after.resources.get(id).is_some_and(|it| self.checker.may_stay.contains(&it.serial));
+        is_retained && !self.before.resources.contains_key(id)
+    }
+
+    fn check_cloud_is_as_before(&self) -> Checked {
+        let comparable = |view: &View| -> BTreeMap<u64, Value> {
+            let resources = view.resources.iter().filter(|(id, _)| !self.is_new_and_retained(id));
+            resources.map(|(_, resource)| (resource.serial, resource.comparable_properties())).collect()
+        };
+        let (before, after) = (comparable(self.before), comparable(self.after));
+        let other = before.keys().chain(after.keys()).find(|serial| before.get(serial) != after.get(serial));
+        let what = (Invariant::RolledBackMeansAsBefore, "the cloud differs after an alarm");
+        ensure(other.is_none(), what, || {
+            format!("{:?} and {:?}", other.and_then(|it| before.get(it)), other.and_then(|it| after.get(it)))
+        })
+    }
+
+    fn check_stack_is_as_before(&self, run: &Run, stack: StackName) -> Checked {
+        let (before, after) = (self.before.stack(stack), self.after.stack(stack));
+        let as_before = |what| (Invariant::RolledBackMeansAsBefore, what);
+        let published = [before, after].map(|it| (it.version, &it.parameter, &it.exports, &it.withdrawn));
+        ensure(
+            published[0] == published[1],
+            as_before("a stack publishes something else after an alarm"),
+            || format!("{stack}: {published:?}"),
+        )?;
+        let mut ids = after.ids.clone();
+        ids.retain(|_, id| !self.is_new_and_retained(id));
+        let was_moving = self.checker.members(run).iter().any(|it| self.before.stack(*it).is_moving);
+        let is_back = ids == before.ids && after.is_moving == before.is_moving;
+        ensure(is_back || was_moving, as_before("a stack has other resources after an alarm"), || {
+            format!("{stack}: {:?} and {ids:?}", before.ids)
+        })
+    }
+}
