@@ -32,7 +32,7 @@ pub(crate) async fn stack(
     run: &Run,
     stack: &StackRef,
     config: &RunConfig,
-    mut lookups: Lookups,
+    lookups: Lookups,
 ) -> Result<UnplannedStack> {
     let (documents, key, account) =
         (invocation.runs.documents(run), stack.key(), &invocation.settings.account);
@@ -61,7 +61,6 @@ pub(crate) async fn stack(
     };
     let new = Record::new(&key);
     if let Some(restoration) = &mut inputs.config.restoration {
-        restoration.undo_values(found.root.as_ref().unwrap_or(&new), &mut lookups);
         Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
     }
     let bound =

@@ -90,12 +90,11 @@ pub(crate) async fn evaluate(
     let invocation = &session.invocation;
     let stack_id = stack_id_of(&records.record, &session.stack_id);
     let planned = invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await?;
-    let mut evaluation = {
+    let evaluation = {
         let tree = planned.tree()?;
         let evaluate = || Evaluation::of((&planned.plan, &planned.stack), &tree, &records.record, &stack_id);
         invocation.lookups.evaluate(&session.key.region, &planned.stack.lookups, evaluate).await?
     };
-    evaluation.watching_run = config.deploy()?.guards.triggers.as_ref().map(|_| session.run.name.clone());
     Ok((planned, evaluation))
 }
 

@@ -9,7 +9,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::references::export_state::lock_of;
-use cdkd_core::references::readers::{self, Downstream};
+use cdkd_core::references::readers::Downstream;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::clean_up::exposed_deletes;
@@ -49,24 +49,21 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     Ok(())
 }
 
-/// Refuses the clean-up while a reader has an old value. One outside of the run counts only if nobody attends the run.
+/// Refuses the clean-up while a reader in the run has an old value.
 async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let (config, prepared) =
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
     // A stack that leaves has no new values to wait for. The order of the run has let its readers go first.
-    if !config.is_unattended() && config.deploy()?.stack(key)?.reason.leaves() {
+    if config.deploy()?.stack(key)?.reason.leaves() {
         return Ok(());
     }
     let view = View::new(invocation);
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
-    if config.is_unattended() {
-        readers::check_complete(key, &records)?;
-    }
     let mut stacks = config.stacks();
     stacks.retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.of(stack).unchanged));
-    let counts = |reader: &RecordKey| config.is_unattended() || stacks.contains(reader);
+    let counts = |reader: &RecordKey| stacks.contains(reader);
     let downstream = Downstream::new(key, &records, counts);
     downstream.check(&view.outputs(downstream.sources()).await?)
 }

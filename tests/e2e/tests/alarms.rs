@@ -4,44 +4,102 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, setting, world};
+use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, producer_of, setting, world};
+use cdkd_fault_proxy::{Rule, When};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
 use crate::command::{folder, run, text};
 use crate::lifecycle::resources::table;
-use crate::restored::{retained, stack};
+use crate::restored::{has_marker, mark, queue, retained, stack};
 
-/// Creates an alarm, deploys an app that watches it, and sets it off as soon as a condition holds. Waits for the rollback.
-fn deploy_until_alarm(world: &World, name: &str, app: impl Into<App>, is_due: impl Fn() -> bool) {
-    let api = world.aws.api();
-    let arn = format!("arn:aws:cloudwatch:us-east-1:{}:alarm:{name}", world.aws.account());
-    let alarm = [
-        ("AlarmName", name),
-        ("Namespace", "app"),
-        ("MetricName", "errors"),
-        ("Statistic", "Sum"),
-        ("Period", "60"),
-        ("EvaluationPeriods", "1"),
-        ("Threshold", "0"),
-        ("ComparisonOperator", "GreaterThanThreshold"),
-    ];
-    api.query(Query::CloudWatch, "PutMetricAlarm", &alarm).unwrap();
-    let app = folder(world, name, &app.into());
-    let arguments =
-        ["deploy", text(&app), "--rollback-trigger-alarm-arns", &arn, "--monitoring-time-minutes", "1"];
-    std::thread::scope(|scope| {
-        let deploy = scope.spawn(|| run(api, &arguments));
-        let began = Instant::now();
-        while !is_due() && began.elapsed() < PATIENCE && !deploy.is_finished() {
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        for state in ["ALARM", "OK"] {
-            let change = [("AlarmName", name), ("StateValue", state), ("StateReason", "test")];
-            api.query(Query::CloudWatch, "SetAlarmState", &change).unwrap();
-        }
-        deploy.join().unwrap().refuses("the rollback has succeeded");
+const SUCCESS: &str = "the rollback has succeeded";
+
+struct Alarm<'w> {
+    world: &'w World,
+    name: &'static str,
+}
+
+impl<'w> Alarm<'w> {
+    fn create(world: &'w World, name: &'static str) -> Self {
+        let alarm = [
+            ("AlarmName", name),
+            ("Namespace", "app"),
+            ("MetricName", "errors"),
+            ("Statistic", "Sum"),
+            ("Period", "60"),
+            ("EvaluationPeriods", "1"),
+            ("Threshold", "0"),
+            ("ComparisonOperator", "GreaterThanThreshold"),
+        ];
+        world.aws.api().query(Query::CloudWatch, "PutMetricAlarm", &alarm).unwrap();
+        Self { world, name }
+    }
+
+    fn arn(&self) -> String {
+        format!("arn:aws:cloudwatch:us-east-1:{}:alarm:{}", self.world.aws.account(), self.name)
+    }
+
+    /// Returns the input of a deploy that watches the alarm.
+    fn input(&self, minutes: u32) -> Value {
+        json!({ "rollbackTriggers": { "alarmArns": [self.arn()], "monitoringTimeMinutes": minutes } })
+    }
+
+    fn set(&self, state: &str) {
+        let change = [("AlarmName", self.name), ("StateValue", state), ("StateReason", "test")];
+        self.world.aws.api().query(Query::CloudWatch, "SetAlarmState", &change).unwrap();
+    }
+
+    /// The alarm is quiet again when cdkd looks.
+    fn go_off(&self) {
+        self.set("ALARM");
+        self.set("OK");
+    }
+
+    /// Deploys an app with `cdkdctl`, and sets the alarm off as soon as a condition holds.
+    fn fail_deploy(&self, app: impl Into<App>, is_due: impl Fn() -> bool) {
+        let (app, arn) = (folder(self.world, self.name, &app.into()), self.arn());
+        let arguments =
+            ["deploy", text(&app), "--rollback-trigger-alarm-arns", &arn, "--monitoring-time-minutes", "1"];
+        std::thread::scope(|scope| {
+            let deploy = scope.spawn(|| run(self.world.aws.api(), &arguments));
+            wait_until(|| is_due() || deploy.is_finished());
+            self.go_off();
+            deploy.join().unwrap().refuses(SUCCESS);
+        });
+    }
+}
+
+fn wait_until(is_due: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_due() {
+        assert!(began.elapsed() < PATIENCE, "the deploy does not get that far");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Starts a deploy, and returns its execution once all of its stacks are applied.
+fn start_watching(world: &World, app: impl Into<App>, input: Value) -> String {
+    let start = world.mark();
+    let execution = world.start_deploy(app, input);
+    wait_until(|| {
+        let mut requests = world.since(start).into_iter();
+        requests.any(|it| {
+            it.operation == "DescribeAlarmHistory" && it.function.as_deref() == Some("cdkd-save-state")
+        })
     });
+    execution
+}
+
+/// Returns the cause with which a deploy fails, after the run in its details has succeeded.
+fn rolled_back(world: &World, execution: &str) -> Value {
+    let api = world.aws.api();
+    let ended = api.wait(execution).unwrap();
+    assert_eq!(ended.error.as_deref(), Some("AlarmTriggered"), "{ended}");
+    let cause: Value = serde_json::from_str(ended.cause.as_deref().unwrap()).unwrap();
+    let report = api.wait(cause["details"]["rollback"].as_str().unwrap()).unwrap();
+    assert_eq!(report.status, "SUCCEEDED", "{report}");
+    cause
 }
 
 fn keyed_by(key: &Value) -> Value {
@@ -52,7 +110,45 @@ fn keyed_by(key: &Value) -> Value {
 }
 
 #[test]
-fn an_alarm_undoes_new_values_of_ssm_parameters_and_keeps_the_table_of_an_earlier_import() {
+fn an_alarm_brings_back_the_release_before_with_its_data() {
+    let world = world();
+    let (api, name) = (world.aws.api(), "Alarmed");
+    world.deploy(stack(name, &json!("one"), &json!({ "Table": table("id"), "Gone": queue() })));
+    let ids = || ["Table", "Gone"].map(|id| world.physical_id(name, id));
+    let before = ids();
+    let next = || stack(name, &json!("two"), &json!({ "Table": table("other") }));
+    let missing = Alarm { world: &world, name: "alarmed" }.input(0);
+    assert!(
+        world.deploy_with(next(), missing).refused("AlarmTriggered").to_string().contains("does not exist")
+    );
+    let alarm = Alarm::create(&world, "alarmed");
+    // The history of an alarm is read from a whole second on.
+    let calm_down = || {
+        alarm.set("OK");
+        std::thread::sleep(Duration::from_secs(1));
+    };
+    alarm.set("ALARM");
+    world.deploy_with(next(), alarm.input(0)).refused("AlarmTriggered");
+    assert_eq!(world.held(name), "one");
+    calm_down();
+
+    let protected = producer("AlarmedNew", &[]).property("terminationProtection", json!(true));
+    alarm.fail_deploy(App::from(next()).stack(protected), || world.held(name) == "two");
+    assert_eq!((world.held(name), ids()), ("one".into(), before.clone()));
+    assert!(api.table(&before[0]).unwrap().is_some() && world.queue_lives(&before[1]));
+    assert_eq!(world.queues("AlarmedNew"), 0);
+    world.check_not_on_record("AlarmedNew");
+
+    calm_down();
+    let watched = world.deploy_with(next(), alarm.input(0));
+    assert!(watched.word() == "deployed" && watched.says("Watch alarms") && !world.queue_lives(&before[1]));
+    // The stack has kept its triggers.
+    alarm.set("ALARM");
+    world.try_deploy(stack(name, &json!("three"), &json!({}))).refused("AlarmTriggered");
+}
+
+#[test]
+fn an_alarm_undoes_new_values_of_ssm_parameters_and_imports() {
     let world = world();
     let api = world.aws.api();
     let set = |value: &str| {
@@ -64,46 +160,127 @@ fn an_alarm_undoes_new_values_of_ssm_parameters_and_keeps_the_table_of_an_earlie
             &json!({ "Resources": { "P": setting(&json!("x")) }, "Outputs": outputs }),
         ));
     };
-    let of_ssm = json!("{{resolve:ssm:/alarms/key}}");
-    let tables = json!({ "OfSsm": keyed_by(&of_ssm), "OfImport": keyed_by(&json!({ "Fn::ImportValue": "alarms-key" })) });
-    let app = || stack("AlarmsValues", &of_ssm, &tables);
+    let (of_ssm, of_import) = (json!("{{resolve:ssm:/alarms/key}}"), import("alarms-key"));
+    let tables = json!({ "OfSsm": keyed_by(&of_ssm), "OfImport": keyed_by(&of_import) });
+    let app = || stack("AlarmsValues", &json!({ "Fn::Join": ["|", [of_ssm, of_import]] }), &tables);
     let ids = || ["OfSsm", "OfImport"].map(|id| world.physical_id("AlarmsValues", id));
     set("one");
     world.deploy(app());
     let before = ids();
     set("two");
 
-    deploy_until_alarm(&world, "alarms-values", app(), || ids().iter().all(|id| !before.contains(id)));
-    assert_eq!((world.held("AlarmsValues"), ids()), ("one".to_owned(), before.clone()));
+    Alarm::create(&world, "alarms-values").fail_deploy(app(), || ids().iter().all(|id| !before.contains(id)));
+    assert_eq!((world.held("AlarmsValues"), ids()), ("one|one".to_owned(), before.clone()));
     let listed = api.json(Json::DynamoDb, "ListTables", &json!({})).unwrap();
     let names = listed["TableNames"].as_array().unwrap().iter().filter_map(Value::as_str);
     let mut names: Vec<&str> = names.filter(|name| name.starts_with("AlarmsValues")).collect();
     names.sort_by(|one, other| other.cmp(one));
     assert_eq!(names, before);
 
-    world.deploy_with(app(), json!({ "rollbackTriggers": {} })).output();
-    assert!(world.held("AlarmsValues") == "two" && ids().iter().all(|id| !before.contains(id)));
+    world.deploy(app());
+    assert!(world.held("AlarmsValues") == "two|two" && ids().iter().all(|id| !before.contains(id)));
 }
 
 #[test]
-fn a_commit_whose_named_resources_an_alarm_has_retained_can_be_deployed_again() {
+fn a_commit_whose_named_resources_a_rollback_has_retained_can_be_deployed_again() {
     let world = world();
     let named =
         |name: &str| json!({ "Q": retained(json!({ "Type": QUEUE, "Properties": { "QueueName": name } })) });
     let next = || {
-        App::from(stack("AlarmsOld", &json!("two"), &named("alarmsnamed-old"))).stack(stack(
-            "AlarmsNew",
-            &json!("two"),
-            &named("alarmsnamed-new"),
-        ))
+        let new = stack("AlarmsNew", &json!("two"), &named("alarmsnamed-new"));
+        App::from(stack("AlarmsOld", &json!("two"), &named("alarmsnamed-old"))).stack(new)
     };
-    world.deploy(stack("AlarmsOld", &json!("one"), &json!({})));
-    let has_both = || world.queues("alarmsnamed") == 2;
-    deploy_until_alarm(&world, "alarms-named", next(), has_both);
-    assert!(world.held("AlarmsOld") == "one" && has_both());
+    let deploy_again = || {
+        assert!(world.held("AlarmsOld") == "one" && world.queues("alarmsnamed") == 2);
+        assert_eq!(world.deploy(next()).word(), "deployed");
+        assert!(
+            world.held("AlarmsNew") == "two"
+                && world.physical_id("AlarmsNew", "Q").ends_with("/alarmsnamed-new")
+        );
+    };
+    let first = world.deploy(App::from(stack("AlarmsOld", &json!("one"), &json!({}))));
+    Alarm::create(&world, "alarms-named").fail_deploy(next(), || world.queues("alarmsnamed") == 2);
+    deploy_again();
 
-    assert_eq!(world.deploy_with(next(), json!({ "rollbackTriggers": {} })).word(), "deployed");
+    run(world.aws.api(), &["rollback", "--to", first.name(), "--yes"]).shows("deployed");
+    deploy_again();
+}
+
+#[test]
+fn nobody_gets_a_watched_export_or_the_stacks_before_the_alarm_has_undone_moves_and_imports() {
+    let world = world();
+    let api = world.aws.api();
+    let alarm = Alarm::create(&world, "alarms-all");
+    let created = api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "alarms-imported" })).unwrap();
+    let imported = json!({ "Type": QUEUE, "Properties": { "QueueName": "alarms-imported" } });
+    let first = || {
+        let front = stack("AlarmsFront", &json!("one"), &json!({ "Jobs": queue() }));
+        App::from(stack("AlarmsBack", &json!("one"), &json!({}))).stack(front)
+    };
+    world.deploy(first());
+    let jobs = mark(&world, "AlarmsFront", "Jobs");
+    let more = json!({ "Jobs": queue(), "Imported": imported, "P": setting(&json!("two")) });
+    let back = producer_of("AlarmsBack", &["alarms-new"], &json!({ "DelaySeconds": 1 }), &more);
+    let next = App::from(back).stack(consumer("AlarmsFront", &["alarms-new"]));
+    let mut input = alarm.input(1);
+    input["adopt"] = json!({ "AlarmsBack": { "Imported": created["QueueUrl"] } });
+    input["moveResources"] = json!({ "resources": { "AlarmsFront.Jobs": "AlarmsBack.Jobs" } });
+
+    let execution = start_watching(&world, next, input);
+    assert!(world.held("AlarmsFront").contains(":AlarmsBack-Q-"));
+    let refused = world.try_deploy(consumer("AlarmsOutside", &["alarms-new"])).refused("ExportNotFound");
+    assert!(refused["hint"].as_str().unwrap().contains("a run of `AlarmsBack`"), "{refused}");
+    let waiting = world.start_deploy(first(), json!({ "options": { "lockWaitSeconds": 300 } }));
+    alarm.go_off();
+    rolled_back(&world, &execution);
+
+    assert_eq!(api.wait(&waiting).unwrap().output.unwrap()["outcome"], "unchanged");
+    assert_eq!([world.held("AlarmsBack"), world.held("AlarmsFront")], ["one", "one"]);
+    assert!(has_marker(&world, "AlarmsFront", "Jobs", &jobs));
+    assert!(world.queues("AlarmsBack") == 0 && world.queue_lives(created["QueueUrl"].as_str().unwrap()));
+}
+
+#[test]
+fn an_alarm_interrupts_the_apply() {
+    let world = world();
+    let alarm = Alarm::create(&world, "alarms-early");
+    let app = App::from(producer("AlarmsFirst", &["alarms-first"]))
+        .stack(consumer("AlarmsSecond", &["alarms-first"]));
+    let start = world.mark();
+    let gate = world
+        .aws
+        .fault_proxy()
+        .hold(Rule::on("s3", "PutObject").resource("AlarmsFirst/us-east-1/staged.json"), When::After);
+    let execution = world.start_deploy(app, alarm.input(180));
+    gate.wait_until_held(PATIENCE).unwrap();
+    alarm.go_off();
+    drop(gate);
+
+    rolled_back(&world, &execution);
     assert!(
-        world.held("AlarmsNew") == "two" && world.physical_id("AlarmsNew", "Q").ends_with("/alarmsnamed-new")
+        world.mutations(start).iter().all(|call| !call.contains("Parameter")),
+        "{:?}",
+        world.mutations(start)
     );
+    assert_eq!(world.queues("AlarmsFirst"), 0);
+    for stack in ["AlarmsFirst", "AlarmsSecond"] {
+        world.check_not_on_record(stack);
+    }
+}
+
+#[test]
+fn a_consumer_keeps_its_producer_if_the_run_is_stopped_while_it_watches() {
+    let world = world();
+    let alarm = Alarm::create(&world, "alarms-stopped");
+    let app = || {
+        App::from(producer("AlarmsMaker", &["alarms-made"])).stack(consumer("AlarmsUser", &["alarms-made"]))
+    };
+    let execution = start_watching(&world, app(), alarm.input(180));
+    world.aws.api().stop_execution(&execution).unwrap();
+    let arn = world.held("AlarmsUser");
+
+    world.try_destroy(&["AlarmsMaker"]).refused("StackHasActiveImportsError");
+    assert_eq!(world.deploy_with(app(), alarm.input(0)).word(), "deployed");
+    assert_eq!([world.exported("AlarmsMaker", "alarms-made"), world.held("AlarmsUser")], [arn.clone(), arn]);
+    assert_eq!(world.queues("AlarmsMaker"), 1);
 }

@@ -1,15 +1,12 @@
-//! Stacks go back to earlier releases: on request, and when an alarm goes off.
+//! Stacks go back to earlier releases.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use std::time::{Duration, Instant};
-
-use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, producer, setting, world};
-use cdkd_test_support::{Json, Options, Query};
+use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, world};
+use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};
 
-use crate::command::{folder, run, text};
-use crate::lifecycle::resources::table;
+use crate::command::run;
 
 fn with_value(name: &str, value: &str, more: &Value) -> Stack {
     let mut resources = more.clone();
@@ -164,91 +161,4 @@ fn an_earlier_revision_with_a_secret_is_deleted() {
         .run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["Careless"] }))
         .refused("CannotRollBack");
     assert!(refused.to_string().contains("no longer kept"), "{refused}");
-}
-
-#[test]
-fn an_alarm_brings_back_the_release_before_with_its_data() {
-    let world = world();
-    let (api, name) = (world.aws.api(), "Alarmed");
-    let arn = format!("arn:aws:cloudwatch:us-east-1:{}:alarm:alarmed", world.aws.account());
-    let set = |state| {
-        api.query(
-            Query::CloudWatch,
-            "SetAlarmState",
-            &[("AlarmName", "alarmed"), ("StateValue", state), ("StateReason", "test")],
-        )
-        .unwrap()
-    };
-    world.deploy(with_value(name, "one", &json!({ "Table": table("id"), "Gone": { "Type": QUEUE } })));
-    let before = ["Table", "Gone"].map(|id| world.physical_id(name, id));
-    let next = || with_value(name, "two", &json!({ "Table": table("other") }));
-    let watching = |minutes: u32| json!({ "rollbackTriggers": { "alarmArns": [arn], "monitoringTimeMinutes": minutes } });
-    assert!(
-        world
-            .deploy_with(next(), watching(0))
-            .refused("AlarmTriggered")
-            .to_string()
-            .contains("does not exist")
-    );
-    let alarm = [
-        ("AlarmName", "alarmed"),
-        ("Namespace", "app"),
-        ("MetricName", "errors"),
-        ("Statistic", "Sum"),
-        ("Period", "60"),
-        ("EvaluationPeriods", "1"),
-        ("Threshold", "0"),
-        ("ComparisonOperator", "GreaterThanThreshold"),
-    ];
-    api.query(Query::CloudWatch, "PutMetricAlarm", &alarm).unwrap();
-    set("ALARM");
-    world.deploy_with(next(), watching(0)).refused("AlarmTriggered");
-    assert_eq!(world.held(name), "one");
-    set("OK");
-    // The history of an alarm is read from a whole second on.
-    std::thread::sleep(Duration::from_secs(1));
-
-    let app = folder(
-        &world,
-        "alarmed",
-        &App::from(next()).stack(producer("AlarmedNew", &[]).property("terminationProtection", json!(true))),
-    );
-    std::thread::scope(|scope| {
-        let deploy = scope.spawn(|| {
-            run(
-                api,
-                &[
-                    "deploy",
-                    text(&app),
-                    "--rollback-trigger-alarm-arns",
-                    &arn,
-                    "--monitoring-time-minutes",
-                    "1",
-                ],
-            )
-        });
-        let began = Instant::now();
-        while world.held(name) != "two" && began.elapsed() < PATIENCE && !deploy.is_finished() {
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        // The alarm is quiet again when cdkd looks.
-        set("ALARM");
-        set("OK");
-        deploy.join().unwrap().refuses("the rollback has succeeded");
-    });
-    assert_eq!(
-        (world.held(name), ["Table", "Gone"].map(|id| world.physical_id(name, id))),
-        ("one".into(), before.clone())
-    );
-    assert!(api.table(&before[0]).unwrap().is_some() && world.queue_lives(&before[1]));
-
-    assert_eq!(world.queues("AlarmedNew"), 0);
-
-    // The stack has kept its triggers.
-    set("ALARM");
-    world.try_deploy(next()).refused("AlarmTriggered");
-    set("OK");
-    std::thread::sleep(Duration::from_secs(1));
-    let watched = world.deploy_with(next(), watching(0));
-    assert!(watched.word() == "deployed" && watched.says("Watch alarms") && !world.queue_lives(&before[1]));
 }

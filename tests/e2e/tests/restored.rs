@@ -255,3 +255,29 @@ fn a_search_for_secrets_cleans_the_retained_resources_in_the_history() {
     assert_eq!(world.run("cdkd-scrub", &json!({ "stacks": ["RestoredSecret"] })).word(), "cleaned");
     assert_eq!(world.find(plain), [""; 0]);
 }
+
+#[test]
+fn a_retained_table_that_todays_value_of_a_parameter_does_not_fit_refuses_the_rollback() {
+    let world = world();
+    let api = world.aws.api();
+    let set = |value: &str| {
+        let parameter =
+            json!({ "Name": "/restored/key", "Value": value, "Type": "String", "Overwrite": true });
+        api.json(Json::Ssm, "PutParameter", &parameter).unwrap();
+    };
+    let app = || {
+        stack("RestoredUnfit", &json!("x"), &json!({ "T": retained(table("{{resolve:ssm:/restored/key}}")) }))
+    };
+    set("one");
+    world.deploy(app());
+    let first = world.physical_id("RestoredUnfit", "T");
+    set("two");
+    world.deploy(app());
+
+    let start = world.mark();
+    run(api, &["rollback", "RestoredUnfit", "--yes"]).refuses("today's value of");
+    assert_eq!(world.mutations(start), [""; 0]);
+    set("one");
+    run(api, &["rollback", "RestoredUnfit", "--yes"]).shows("deployed");
+    assert_eq!(world.physical_id("RestoredUnfit", "T"), first);
+}

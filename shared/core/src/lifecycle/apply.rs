@@ -138,7 +138,6 @@ impl Deploy<'_> {
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
             RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
-            RequiredChange::Replace { .. } if self.stays_as_it_was(target, &state) => Ok(StepEnd::Unchanged),
             RequiredChange::Replace { because } => {
                 plan::check_identity(&target.schema, &state, &target.desired, &because)?;
                 self.replace(step, target, &state).await

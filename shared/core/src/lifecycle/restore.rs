@@ -47,29 +47,19 @@ impl Deploy<'_> {
             );
             return Ok(None);
         };
-        let is_kept = self.stays_as_it_was(target, &state);
         match target.required_change(&state) {
             RequiredChange::Replace { .. } if undone_create.is_some() || !holds_data(target.type_name()) => {
                 return Ok(None);
             }
-            RequiredChange::Replace { because } if !is_kept => {
+            RequiredChange::Replace { because } => {
                 return Err(no_longer_fits(&state, &because).detail("logicalId", id));
             }
             _ => {}
         }
         changes.push(put(id, state.clone()));
         changes.extend(record.view(id).map(|current| superseded(target, current)));
-        let end = engine.change(changes).await?;
-        if is_kept {
-            return Ok(Some(end));
-        }
+        engine.change(changes).await?;
         engine.update(target, &state).await.map(Some)
-    }
-
-    /// Whether a resource needs a replacement, and the rollback after an alarm keeps it all the same.
-    pub(super) fn stays_as_it_was(&self, target: &Target<'_>, state: &ResourceState) -> bool {
-        self.restoration.is_some_and(|restoration| restoration.keeps_as_it_was(target.logical_id, state))
-            && matches!(target.required_change(state), RequiredChange::Replace { .. })
     }
 }
 

@@ -12,9 +12,7 @@ use super::deletes::{deletes_in, deletion_policy};
 use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
-use super::restoration::{
-    ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits, warning_of_kept,
-};
+use super::restoration::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
 use super::snapshots::{Capture, Freshness};
 use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
 use super::{
@@ -161,15 +159,6 @@ pub(super) struct Planner<'p> {
     schemas: RefCell<HashMap<String, Rc<TypeSchema>>>,
 }
 
-/// What a rollback gives a logical id back.
-enum Return<'r> {
-    Nothing,
-    /// An earlier resource, which gets the properties of the template.
-    Fitting(&'r ResourceState),
-    /// The resource of the release, which no update could give these properties.
-    AsItWas(&'r ResourceState),
-}
-
 /// What a step does, and why.
 pub(super) struct Action {
     pub provider: ProviderKind,
@@ -269,20 +258,8 @@ impl Planner<'_> {
         }
 
         let change = PropertyChange { provider, schema, before: &before, desired: &desired };
-        match self.returning(id, change, is_certain)? {
-            Return::Fitting(earlier) => {
-                return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
-            }
-            Return::AsItWas(kept) => {
-                self.warnings.borrow_mut().push(warning_of_kept(id, kept));
-                if state.is_some_and(|state| state.is_same_resource(kept)) {
-                    return Ok(None);
-                }
-                return self
-                    .restoring_step(id, resource, provider, kept.properties().clone(), kept)
-                    .map(Some);
-            }
-            Return::Nothing => {}
+        if let Some(earlier) = self.returning(id, change, is_certain)? {
+            return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
         }
         let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
@@ -330,27 +307,29 @@ impl Planner<'_> {
     }
 
     /// Says what a rollback gives a logical id back. `is_certain` says that all desired values are known.
-    fn returning(&self, id: &str, change: PropertyChange<'_>, is_certain: bool) -> Result<Return<'_>> {
-        let Some(restoration) = self.restoration else { return Ok(Return::Nothing) };
+    fn returning(
+        &self,
+        id: &str,
+        change: PropertyChange<'_>,
+        is_certain: bool,
+    ) -> Result<Option<&ResourceState>> {
+        let Some(restoration) = self.restoration else { return Ok(None) };
         let refusal = |error: Error| {
-            if holds_data(&change.schema.type_name) { Err(error) } else { Ok(Return::Nothing) }
+            if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
         let (state, if_it_fits) = match restoration.earlier(id, self.record) {
             None => match self.record.view(id).filter(|state| restoration.has(id, state)) {
-                Some(current) => (current, Return::Nothing),
-                None => return Ok(Return::Nothing),
+                Some(current) => (current, None),
+                None => return Ok(None),
             },
             Some(earlier) if earlier.state().resource_type() != change.schema.type_name => {
-                return Ok(Return::Nothing);
+                return Ok(None);
             }
             Some(earlier) if !earlier.can_return() => return refusal(cannot_return(earlier.state())),
-            Some(earlier) if !earlier.has_properties() => return Ok(Return::Fitting(earlier.state())),
-            Some(earlier) => (earlier.state(), Return::Fitting(earlier.state())),
+            Some(earlier) if !earlier.has_properties() => return Ok(Some(earlier.state())),
+            Some(earlier) => (earlier.state(), Some(earlier.state())),
         };
         match (PropertyChange { before: state.properties(), ..change }).required() {
-            RequiredChange::Replace { .. } if is_certain && restoration.keeps_as_it_was(id, state) => {
-                Ok(Return::AsItWas(state))
-            }
             RequiredChange::Replace { because } if is_certain => refusal(no_longer_fits(state, &because)),
             _ => Ok(if_it_fits),
         }

@@ -7,18 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::ownership::Remnant;
 use super::provenance::fingerprint;
-use super::{
-    Operation, Phase, PropertyChange, RequiredChange, Step, companions, comparable, with_stack_tags,
-};
+use super::{Operation, Phase, Step, companions};
 use crate::error::{Code, Error};
 use crate::input::options::is_default;
-use crate::provider::{Subject, choose, schema_of};
+use crate::provider::{Subject, choose};
 use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::Moment;
 use crate::schema;
-use crate::state::tree::{NESTED, parts};
+use crate::state::tree::NESTED;
 use crate::state::{Origin, Record, ResourceState};
-use crate::template::{DeletionPolicy, Lookup, LookupResult, Lookups, StackTree, ValueSources};
+use crate::template::DeletionPolicy;
 
 /// What [`Step::why`] says of a resource that makes room for the one of the release.
 pub(super) const ROLLBACK: &str = "the rollback";
@@ -70,9 +68,6 @@ pub struct Restoration {
     /// Whether resources of the rollback may have to move between its stacks.
     #[serde(skip_serializing_if = "is_default")]
     pub has_moves: bool,
-    /// Whether an alarm has started the rollback. Nothing of the release has been deleted then, so its earlier values are still good.
-    #[serde(skip_serializing_if = "is_default")]
-    pub is_after_alarm: bool,
 }
 
 /// Where a resource of the release is that its logical id does not have now.
@@ -138,45 +133,6 @@ impl Restoration {
         let retained = self.retained.get(id)?;
         let is_back = record.view(id).is_some_and(|state| state.has_same_id(retained));
         (!is_back).then_some(Earlier::Retained(retained))
-    }
-
-    /// After an alarm, lets the lookups give the values of SSM parameters that the stack had before. A parameter that has been written
-    /// since the deploy, as by another stack of the rollback, keeps its value.
-    pub fn undo_values(&self, record: &Record, lookups: &mut Lookups) {
-        let on_record = record.deploy().and_then(|deploy| deploy.ssm).filter(|_| self.is_after_alarm);
-        for (name, used, earlier) in on_record.unwrap_or_default().changed_by(&self.moment.run) {
-            if let (Ok(used), Ok(earlier)) =
-                (LookupResult::deserialize(used), LookupResult::deserialize(earlier))
-            {
-                lookups.substitute(Lookup::of_ssm(name), used, earlier);
-            }
-        }
-    }
-
-    /// Whether a resource stays as it was even if today's value of an import needs another one. The next deploy replaces it then.
-    pub fn keeps_as_it_was(&self, id: &str, state: &ResourceState) -> bool {
-        self.is_after_alarm && holds_data(state.resource_type()) && self.has(id, state)
-    }
-
-    /// Returns the ids of the resources that have [stayed as they were](Self::keeps_as_it_was), and so still hold earlier values.
-    pub fn kept_as_they_were(
-        &self,
-        tree: &StackTree<'_>,
-        record: &Record,
-        known: ValueSources<'_>,
-    ) -> Vec<String> {
-        let is_unfit = |id: &str, state: &ResourceState| {
-            let (schema, node) = (schema_of(state.resource_type()).ok()?, tree.properties(id, known).ok()?);
-            let before = comparable(state, &node);
-            let mut desired =
-                with_stack_tags(&schema, node.into_preview(), &tree.tags(parts(id).0, known).ok()?);
-            schema::coerce(&schema, &mut desired);
-            let provider = choose(Subject::Existing(state));
-            let change = PropertyChange { provider, schema: &schema, before: &before, desired: &desired };
-            Some(matches!(change.required(), RequiredChange::Replace { .. }))
-        };
-        let kept = record.resources().filter(|(id, state)| self.keeps_as_it_was(id, state));
-        kept.filter(|(id, state)| is_unfit(id, state).unwrap_or(true)).map(|(id, _)| id.to_owned()).collect()
     }
 
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
@@ -260,13 +216,6 @@ pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
             step.operation = Operation::Note;
         }
     }
-}
-
-pub(super) fn warning_of_kept(id: &str, state: &ResourceState) -> String {
-    format!(
-        "`{id}` keeps `{}` as it was; the next deploy replaces it, because a value that it reads from outside of the stack has changed",
-        state.physical_id()
-    )
 }
 
 /// Returns the error for a resource with data that the release had, and that does not fit what its template says today.

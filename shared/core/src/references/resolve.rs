@@ -112,6 +112,8 @@ pub struct Resolver {
     names: IndexMap<String, State>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
     exported: BTreeSet<String>,
+    /// The names that a run of another stack is adding or changing, each with that stack.
+    unpublished: BTreeMap<String, RecordKey>,
     /// The names that the stack exports itself. It cannot import them.
     own_names: BTreeSet<String>,
     /// The names that were found, and are retired.
@@ -156,6 +158,7 @@ impl Resolver {
             released,
             names,
             exported: BTreeSet::new(),
+            unpublished: BTreeMap::new(),
             own_names: BTreeSet::new(),
             retired: BTreeSet::new(),
         }
@@ -221,6 +224,8 @@ impl Resolver {
                 continue;
             }
             let record = record.map_err(|error| self.incomplete(key, &misses, error))?;
+            let unpublished = record.claims.iter().chain(&record.withdrawing).filter(|_| *key != self.own);
+            self.unpublished.extend(unpublished.map(|name| (name.clone(), key.clone())));
             for (name, value) in &record.exports {
                 if *key == self.own {
                     self.own_names.insert(name.clone());
@@ -303,6 +308,12 @@ impl Resolver {
             let hint =
                 format!("keep the export in `{}`, or remove the import in the same execution", key.stack);
             return error.with_message(message).hint(hint);
+        }
+        if let Some(key) = self.unpublished.get(name) {
+            return error.hint(format!(
+                "a run of `{}` has begun to add, change or remove it; wait for the end of that run, or deploy that stack again",
+                key.stack
+            ));
         }
         error.hint(
                 "deploy the stack that exports it first, or in the same execution; `Fn::GetStackOutput` reads from \

@@ -62,6 +62,14 @@ pub fn holds_data(type_name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    /// Otherwise the rollback after a failure or an alarm would find its data gone.
+    #[test]
+    fn no_type_with_data_is_deleted_before_its_replacement() {
+        let goes_first =
+            |name: &&&str| crate::schema::lookup(name).is_some_and(|schema| schema.delete_then_create);
+        assert_eq!(super::WITH_DATA.iter().find(goes_first), None);
+    }
+
     #[test]
     fn all_types_exist() {
         let unknown: Vec<_> =

@@ -14,7 +14,6 @@ mod record;
 mod references;
 mod resource_secrets;
 mod resource_state;
-pub mod ssm_values;
 pub mod stack_id;
 pub mod stack_records;
 #[cfg(test)]

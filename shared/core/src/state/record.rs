@@ -13,7 +13,6 @@ use super::provenance::Provenances;
 use super::references::{CfnImport, CfnOutputRead, Import, OutputRead, ProxySettings, RetiredExports};
 use super::references::{Dependency, ReadValues};
 use super::resource_state::ResourceState;
-use super::ssm_values::SsmValues;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
@@ -146,8 +145,6 @@ pub struct Deploy {
     pub attempt: Option<Attempt>,
     /// By id, a digest of the physical resource that it had when the revision was published. A rollback returns to these.
     pub resources: Map<String, Value>,
-    /// The values of the SSM parameters that the revision was published with, and those to which an alarm returns.
-    pub ssm: Option<SsmValues>,
     /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
     /// stands for the pending deletes of `Id`.
     pub left_over: Vec<String>,

@@ -9,7 +9,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
 
 use crate::value::{Piece, Secret};
 
@@ -31,13 +30,6 @@ pub enum Lookup {
     Attribute { type_name: String, value: String, attribute: String },
 }
 
-impl Lookup {
-    /// Returns the lookup for a dynamic reference to `ssm`, or for the name of an SSM parameter.
-    pub fn of_ssm(name: &str) -> Self {
-        if name.starts_with("{{") { Self::Token(name.to_owned()) } else { Self::Parameter(name.to_owned()) }
-    }
-}
-
 /// The result of a [`Lookup`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
@@ -55,8 +47,6 @@ pub struct Lookups {
     asked: RefCell<BTreeSet<Lookup>>,
     /// The SSM parameters that do not exist yet. It is `None` if all of them have to exist.
     missing: Option<RefCell<BTreeSet<Lookup>>>,
-    /// For some lookups, a result and the one that counts in its place.
-    substitutes: BTreeMap<Lookup, (LookupResult, LookupResult)>,
 }
 
 impl Lookups {
@@ -119,16 +109,7 @@ impl Lookups {
 
     /// Adds results.
     pub fn extend(&self, found: impl IntoIterator<Item = (Lookup, LookupResult)>) {
-        let substituted = |(lookup, result): (Lookup, LookupResult)| match self.substitutes.get(&lookup) {
-            Some((replaced, substitute)) if *replaced == result => (lookup, substitute.clone()),
-            _ => (lookup, result),
-        };
-        self.known.borrow_mut().extend(found.into_iter().map(substituted));
-    }
-
-    /// Lets another result count if a lookup finds this one. Results that are known already stay.
-    pub fn substitute(&mut self, lookup: Lookup, found: LookupResult, substitute: LookupResult) {
-        self.substitutes.insert(lookup, (found, substitute));
+        self.known.borrow_mut().extend(found);
     }
 }
 
@@ -142,12 +123,6 @@ pub struct LookupResults {
 }
 
 impl LookupResults {
-    /// Returns the values of the SSM parameters that are no secrets, each under what [`Lookup::of_ssm`] takes.
-    pub fn ssm_values(&self) -> Map<String, Value> {
-        let plain = self.tokens.iter().chain(&self.parameters).filter(|(_, it)| **it != LookupResult::Secret);
-        plain.map(|(name, result)| (name.clone(), json!(result))).collect()
-    }
-
     /// Whether an SSM parameter has another value than it had `earlier`.
     pub fn have_changed_since(&self, earlier: &Self) -> bool {
         let differs = |now: &BTreeMap<String, LookupResult>, earlier: &BTreeMap<String, LookupResult>| {

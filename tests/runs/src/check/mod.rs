@@ -280,6 +280,7 @@ impl Checker {
     pub fn check(&mut self, account: &Account, runs: &[Run]) -> Result<Option<Reason>, Violation> {
         let (after, changes) = (View::of(account), std::mem::take(&mut account.cloud.borrow_mut().changes));
         let has_faults = !account.faults.borrow().happened.is_empty();
+        self.note_forgotten(runs);
         self.note_owners(account, runs, (&after, &changes));
         self.note_readers(runs, &after, &changes);
         let verdicts = std::mem::take(&mut account.reviewer.borrow_mut().verdicts);
@@ -311,6 +312,22 @@ impl Checker {
         self.view = after;
         self.narrow_owners();
         Ok(reason)
+    }
+
+    /// A rollback to a release in which a resource was forgotten forgets whatever has its logical id now.
+    fn note_forgotten(&mut self, runs: &[Run]) {
+        for intent in
+            runs.iter().map(|run| &run.intent).filter(|it| it.is_rollback() && it.changes_resources())
+        {
+            let (undoings, _) = self.releases.undoings(intent);
+            for stack in intent.stacks.iter().copied() {
+                for (path, id) in undoings.iter().flat_map(|undoing| undoing.forgotten(stack)) {
+                    self.known.entry(stack).or_default().forgotten.insert(path.clone(), id.clone());
+                    let now = self.view.stack(stack).ids.get(path).and_then(|id| self.view.resources.get(id));
+                    self.may_stay.extend(now.map(|resource| resource.serial));
+                }
+            }
+        }
     }
 
     /// Notes who has created what, and what the runs were allowed to take or to leave.
@@ -645,7 +662,10 @@ impl<'a> Scene<'a> {
             match run.intent.command {
                 Command::Other => known.is_of_tool = seen.has_record,
                 Command::Deploy if is_published && self.is_complete(name) => {
-                    (known.is_of_tool, known.was_released, known.forgotten) = Default::default();
+                    (known.is_of_tool, known.was_released) = Default::default();
+                    known
+                        .forgotten
+                        .retain(|path, _| run.intent.is_rollback() && !seen.ids.contains_key(path));
                 }
                 Command::Deploy if is_published && seen.version != self.before.stack(name).version => {
                     known.is_of_tool = false;

@@ -31,6 +31,8 @@ struct Release {
     is_forgotten: bool,
     /// The serials of the queues of the release that it has found, if they are certain.
     released: Option<BTreeMap<String, u64>>,
+    /// The physical ids of the resources that the release which it has found had forgotten, by their paths.
+    forgotten: BTreeMap<String, String>,
     /// Whether the history of the stack is sure to have the run.
     is_certain: bool,
     /// Whether the stack may not have been deployed before it.
@@ -224,6 +226,11 @@ impl Undoing<'_> {
         found.all(|other| other == Some(first)).then_some(first)
     }
 
+    /// Returns the resources that a stack may have forgotten in the release, by their paths.
+    pub fn forgotten(&self, stack: StackName) -> impl Iterator<Item = (&String, &String)> {
+        self.undone.get(&stack).into_iter().flat_map(|releases| firsts(releases)).flat_map(|it| &it.forgotten)
+    }
+
     pub fn may_be_impossible(&self) -> bool {
         let is_new_or_untouched = |(stack, releases): (&StackName, &&[Release])| {
             self.may_destroy(*stack)
@@ -387,6 +394,7 @@ impl Scene<'_> {
             has_acted: self.runs.len() == 1
                 && self.changes.iter().any(|it| !it.actor.recovers && it.actor.stack.starts_with(stack)),
             is_forgotten: false,
+            forgotten: self.checker.known(stack).forgotten.clone(),
             released: self.checker.known(stack).released.clone().filter(|_| self.runs.len() == 1),
             sources: STACKS.into_iter().filter(may_be_source).collect(),
             members: &intent.stacks | &intent.former,

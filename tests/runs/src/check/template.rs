@@ -165,7 +165,9 @@ impl Scene<'_> {
         let (seen, mut bound) = (self.after.stack(name), BTreeSet::new());
         for (slot, resource) in &stack.resources {
             let path = resource.path(*slot);
-            let is_forgotten = run.intent.command != Command::Deploy || !run.intent.stacks.contains(&name);
+            let is_forgotten = run.intent.command != Command::Deploy
+                || run.intent.is_rollback()
+                || !run.intent.stacks.contains(&name);
             if is_forgotten && !seen.ids.contains_key(&path) && self.id_of(name, &path).is_some() {
                 continue;
             }

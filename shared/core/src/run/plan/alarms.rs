@@ -1,13 +1,14 @@
 //! Says before a deploy what the rollback after an alarm could not bring back.
 
 use super::{RunPlan, StackPlan};
-use crate::plan::{Operation, Phase, Step, is_deleted_first, kept_by_aws};
+use crate::plan::{Operation, Step, is_deleted_first, kept_by_aws};
 use crate::schema;
 
-/// Whether a step may delete its resource before the alarms are watched, to make room for the replacement.
+/// Whether a step may delete its resource before the alarms are watched, to make room for the replacement. No type with data
+/// needs that.
 fn deletes_early(step: &Step) -> bool {
     let is_first = |old| is_deleted_first(step.policy, old, &step.type_name);
-    step.phase != Phase::CleanUp && step.removes() && step.before.as_ref().is_some_and(is_first)
+    step.removes() && step.before.as_ref().is_some_and(is_first)
 }
 
 /// Returns the properties that a step sets for the first time, and that no update can remove again.
@@ -24,17 +25,11 @@ impl RunPlan<'_> {
         self.guards.triggers.is_some() && self.stacks.iter().any(changes)
     }
 
-    fn rolls_back_on_alarms(&self) -> bool {
-        self.guards.triggers.is_some() && self.config.deploy().is_ok_and(|task| task.options.rollback)
-    }
-
-    /// Whether the resource of a step may be gone when an alarm asks for it again.
-    pub(super) fn is_lost_before_alarm(&self, step: &Step) -> bool {
-        self.rolls_back_on_alarms() && deletes_early(step)
-    }
-
     /// Returns a warning for each step of a stack that an alarm could not undo entirely.
     pub(super) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
+        if self.guards.triggers.is_none() || !self.config.deploy().is_ok_and(|task| task.options.rollback) {
+            return Vec::new();
+        }
         let warning = |step: &Step| {
             let id = &step.logical_id;
             if deletes_early(step) {
@@ -50,6 +45,6 @@ impl RunPlan<'_> {
                 )
             })
         };
-        stack.plan().applies.iter().filter(|_| self.rolls_back_on_alarms()).filter_map(warning).collect()
+        stack.plan().applies.iter().filter_map(warning).collect()
     }
 }

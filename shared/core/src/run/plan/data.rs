@@ -77,8 +77,7 @@ impl RunPlan<'_> {
         // Whoever destroys a stack means all that it has.
         let guards_moves = stack.deployment().is_some();
         let is_guarded = |step: &&Step| {
-            (guards_data || self.is_lost_before_alarm(step)) && loses_data(step)
-                || guards_moves && undoes_move(step, stack.record())
+            guards_data && loses_data(step) || guards_moves && undoes_move(step, stack.record())
         };
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
         // What is decided about a resource also holds for the companion that empties it.
@@ -96,10 +95,6 @@ impl RunPlan<'_> {
         let is_destroy = loss.stack.deployment().is_none();
         let run = if is_destroy { "destroy" } else { "deploy" };
         let message = match (loses_data(step), companion(&step.type_name)) {
-            (true, None) if self.is_lost_before_alarm(step) => format!(
-                "the deploy may delete `{name}` ({}) to make room for its replacement, and an alarm could not bring its data back",
-                step.type_name
-            ),
             (true, None) => format!("the {run} may delete `{name}` ({}) with its data", step.type_name),
             (true, Some(companion)) => {
                 format!("the handler of `{name}` may delete data of its {}", companion.target_type)

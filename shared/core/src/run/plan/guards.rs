@@ -22,8 +22,6 @@ pub struct Guards {
     pub rules: Rules,
     /// The alarms that the run watches.
     pub triggers: Option<RollbackTriggers>,
-    /// Whether the run undoes a deploy because of one of its alarms. The approval of that deploy covers it.
-    pub is_after_alarm: bool,
 }
 
 /// What the input says about the loss of data.
@@ -66,11 +64,11 @@ impl Guards {
 
     pub(super) fn guards_data(&self, key: &RecordKey) -> bool {
         // Such a rollback deletes only what its deploy has created, or was allowed to delete.
-        self.data.refuses_loss || self.rules.guards_data(key) && !self.is_after_alarm
+        self.data.refuses_loss || self.rules.guards_data(key)
     }
 
     pub(super) fn needs_saved_plan(&self, key: &RecordKey) -> bool {
-        self.rules.needs_saved_plan(key) && !self.is_after_alarm
+        self.rules.needs_saved_plan(key)
     }
 
     /// Whether a stack may do nothing but what the plan of the run shows.

@@ -109,10 +109,7 @@ impl Judge<'_> {
         self.verdict.refuse(plan.protections());
         self.verdict.refuse(plan.lost_parameters());
         let stranded = plan.stranded_snapshots();
-        // After an alarm, the clean-up keeps the resource, and the rest goes back.
-        if !plan.config.is_unattended() {
-            self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
-        }
+        self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
             for partner in &self.around.partners {
                 self.verdict.refuse(unfinished_departure((stack.key(), stack.record()), partner));
@@ -256,7 +253,7 @@ impl Judge<'_> {
     fn saved_plan(&mut self, changing: &[RecordKey]) {
         let plan = self.plan;
         let guards = &self.plan.guards;
-        if guards.approved.is_some() || guards.is_after_alarm {
+        if guards.approved.is_some() {
             return;
         }
         let is_destroy = matches!(plan.config.task, Task::Destroy(_));
@@ -307,7 +304,7 @@ impl RunPlan<'_> {
             Action::Forget => None,
             Action::Destroy | Action::Expire => Some(error),
             // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
-            Action::Rollback if self.guards.is_after_alarm || stack.record().is_new() => None,
+            Action::Rollback if stack.record().is_new() => None,
             Action::Rollback => {
                 Some(error.hint("name only the other stacks, or deploy it without the protection first"))
             }

@@ -61,8 +61,8 @@ impl RunPlan<'_> {
             let [from, to] = [&moved.from, &moved.to]
                 .map(|place| RecordKey::new(place.stack.clone(), moved.region.clone()));
             let is_exposed = self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
-            // A destroy and the rollback after an alarm only take moves back.
-            let is_exempt = self.config.deploy().is_err() || self.guards.is_after_alarm;
+            // A destroy only takes moves back.
+            let is_exempt = self.config.deploy().is_err();
             if !is_exposed || is_exempt || self.guards.data.allowed.contains(&moved.from.to_string()) {
                 continue;
             }

@@ -200,9 +200,6 @@ impl RunPlan<'_> {
         if !stack.may_delete() {
             return false;
         }
-        if self.config.is_unattended() && stack.disturbs_outputs() {
-            return true;
-        }
         // Any stack of the run may have read its name from the former one.
         if stack.deletes_moved_resource() && self.stacks.len() > 1 {
             return true;

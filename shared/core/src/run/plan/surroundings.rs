@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Deployment, DoomedResource, RunPlan, Work};
+use super::{Action, Deployment, DoomedResource, RunPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::references::edges::Extract;
@@ -81,7 +81,7 @@ impl RunPlan<'_> {
                     let partners = partners.chain(destinations(key, stack.record()));
                     questions.partners.extend(partners.filter(|partner| !self.has(partner)));
                     questions.all_records |=
-                        is_shown || self.config.is_unattended() || self.guards.approved.is_some();
+                        is_shown || self.config.action() == Action::Expire || self.guards.approved.is_some();
                     if timing == Timing::Ahead {
                         questions.locks |= destruction.intent.takes_from_others();
                         let records = stack.records();

@@ -4,6 +4,7 @@ use super::*;
 use crate::assembly::input::DestroyConditions;
 use crate::error::{Code, Result};
 use crate::input::options::Approval;
+use crate::input::triggers::RollbackTriggers;
 use crate::plan::Operation;
 use crate::plan::show::ReaderEffect;
 use crate::references::edges::tests::key;
@@ -184,6 +185,36 @@ fn at_its_turn(guards: Guards, judged: UnplannedStack, later: UnplannedStack) ->
     let mut deployment = Deployment { planned: later.plan(&Imported::default()).unwrap(), stack: later };
     verdict.stacks.remove("Api/us-east-1").unwrap_or_default().enforce(&mut deployment)?;
     Ok(deployment.planned.plan)
+}
+
+#[test]
+fn a_plan_says_what_an_alarm_could_not_bring_back() {
+    let filter = |group: &str| {
+        let transformation = json!({"MetricName": "m", "MetricNamespace": "n", "MetricValue": "1"});
+        let properties =
+            json!({"LogGroupName": group, "FilterPattern": "", "MetricTransformations": [transformation]});
+        json!({"Type": "AWS::Logs::MetricFilter", "Properties": properties})
+    };
+    let volume = |properties: Value| json!({"Type": "AWS::EC2::Volume", "Properties": properties});
+    let deployed = json!({"Filter": filter("a"), "Disk": volume(json!({"Size": 1})), "Jobs": queue("a")});
+    let wanted = json!({"Filter": filter("b"), "Disk": volume(json!({"Size": 1, "OutpostArn": "o"})), "Jobs": queue("b")});
+    let warnings = |triggers: Option<RollbackTriggers>| {
+        let config = deploy(Guards { triggers, ..Guards::default() }, &["Api"]);
+        let mut views = plan(&config, vec![stack("Api", &deployed, &wanted)]).views(&Surroundings::default());
+        let mut warnings = views.remove(0).warnings;
+        warnings.retain(|warning| warning.contains("an alarm"));
+        warnings.sort();
+        warnings
+    };
+    assert_eq!(warnings(None), [""; 0]);
+    let triggers = RollbackTriggers { alarm_arns: vec!["arn".into()], monitoring_time_minutes: 1 };
+    assert_eq!(
+        warnings(Some(triggers)),
+        [
+            "a replacement of `Filter` deletes it first, so after an alarm it can only be created anew",
+            "after an alarm, `Disk` keeps its new OutpostArn, which no update can remove",
+        ]
+    );
 }
 
 #[test]

@@ -422,6 +422,30 @@ mod tests {
     }
 
     #[test]
+    fn stacks_are_undone_consumers_first_and_none_under_a_consumer_whose_undo_has_failed() {
+        let holds =
+            |item: &Item| StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() };
+        for (failing, undone) in [("", &["n3 n2", "n1 n0<n1"][..]), ("n2", &["n3 n2"])] {
+            let mut roster = roster(&[vec![], vec![0], vec![1], vec![]], 1);
+            let wave = roster.next_wave_of(Pass::Deploy, 4);
+            roster
+                .note(wave.iter().map(|it| StackEnd { r#ref: Some(it.r#ref.clone()), ..holds(it) }).collect())
+                .unwrap();
+            let end = |_, item: &Item| {
+                let row = Some(StackSummary::new(&item.r#ref.key(), Outcome::Failed));
+                if item.r#ref.stack.as_str() == failing {
+                    StackEnd { row, ..StackEnd::default() }
+                } else {
+                    holds(item)
+                }
+            };
+            assert_eq!(play(&mut roster, Pass::Undo, 2, end), undone);
+            let closed = roster.next_wave_of(Pass::CleanUp, 4);
+            assert_eq!(closed.len(), 4 - usize::from(!failing.is_empty()));
+        }
+    }
+
+    #[test]
     fn f1_waves_and_outputs_stay_small_with_long_names_and_many_dependencies() {
         let needs: Vec<Vec<usize>> =
             (0..300).map(|at: usize| (at.saturating_sub(40)..at).collect()).collect();

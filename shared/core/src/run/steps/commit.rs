@@ -16,7 +16,7 @@ use crate::state::stack_records::StackRecords;
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
     let held: &[String] = if cleaned { &[] } else { &plan.held };
     let exports_left = record_outputs(records, plan, evaluation, held);
-    // After an alarm no stack is cleaned up, but one that has nothing to clean up is complete all the same.
+    // If a run that watches alarms fails, no stack is cleaned up, but one that has nothing to clean up is complete all the same.
     let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());
     record_reads(records, plan, evaluation, !awaits_clean_up && !evaluation.left_over);
     record_deploy(records, plan, evaluation, true);

@@ -22,7 +22,6 @@ use crate::revision::EncodedRevision;
 use crate::run::planning::stack::BoundStack;
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
-use crate::state::ssm_values::SsmValues;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
@@ -37,8 +36,7 @@ pub struct Evaluation {
     pub left_over: bool,
     /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
     leftovers: BTreeSet<String>,
-    /// The same for the snapshots that still show an earlier state of their sources, and for what an alarm has kept as it was. They have
-    /// earlier values of imports.
+    /// The same for the snapshots that still show an earlier state of their sources, with the values that these had then.
     captured: BTreeSet<String>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
@@ -48,8 +46,6 @@ pub struct Evaluation {
     resources: ReleasedResources,
     /// Whether the run is a rollback.
     goes_back: bool,
-    /// The name of the run, if it watches alarms.
-    pub watching_run: Option<String>,
     /// What the stack is deployed from. It has to be stored before the records are.
     pub revision: Option<EncodedRevision>,
 }
@@ -86,7 +82,6 @@ impl Evaluation {
             unwanted,
             resources: released_resources(record, wanted),
             goes_back: false,
-            watching_run: None,
             revision: None,
         }
     }
@@ -137,16 +132,12 @@ impl Evaluation {
         let adopted =
             bound.inputs.config.existing.keys().filter_map(|id| record.view(id)).map(fingerprint).collect();
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
-        let restoration = bound.inputs.config.restoration.as_ref();
-        let mut evaluation = Self {
+        Ok(Self {
             adopted,
-            goes_back: restoration.is_some(),
+            goes_back: bound.inputs.config.restoration.is_some(),
             revision: Some(revision.encode()),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
-        };
-        let unfit = restoration.map(|it| it.kept_as_they_were(tree, record, known)).unwrap_or_default();
-        evaluation.captured.extend(with_sources(record, unfit));
-        Ok(evaluation)
+        })
     }
 
     /// Returns the revision, unless it is stored already. `earlier` is the one that the record has named before this run.
@@ -310,15 +301,9 @@ pub(crate) fn record_deploy(
         if path.is_empty() && lists_resources {
             resources.extend(evaluation.resources.iter().map(|(id, it)| (id.clone(), it.as_str().into())));
         }
-        let ssm = if path.is_empty() && (plan.has_steps() || plan.publishes) {
-            SsmValues::after(before.ssm, &plan.lookups.ssm_values(), evaluation.watching_run.as_deref())
-        } else {
-            before.ssm
-        };
         record.set_deploy(&Deploy {
             held_exports,
             resources,
-            ssm,
             deployed: deployed || before.deployed,
             // Until the deploy has succeeded, the stack may still be built on the values of the last one.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },

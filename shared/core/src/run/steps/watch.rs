@@ -141,6 +141,24 @@ impl RollbackReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::references::edges::tests::key;
+    use crate::run::RunOperation;
+
+    #[test]
+    fn the_report_fails_unless_all_stacks_are_as_before() {
+        let run = Run::new("arn:machine:deploy-1".into(), "deploy-1".into(), RunOperation::Deploy);
+        let alarm = Trouble::Alarm("errors".into()).during_deploy();
+        let report = |options: Options, outcome: Outcome| {
+            let stacks =
+                [StackSummary::new(&key("Api"), Outcome::RolledBack), StackSummary::new(&key("Db"), outcome)];
+            RollbackReport::of(&run, &error_of_run(&alarm, &run, &options), &stacks)
+                .map(|report| report.hint())
+        };
+        assert_eq!(report(Options::default(), Outcome::NotStarted).unwrap(), RollbackReport::SUCCESS);
+        let failed = report(Options::default(), Outcome::DeletesPending).unwrap();
+        assert!(failed.starts_with("the rollback has not brought back Db (us-east-1):"), "{failed}");
+        assert_eq!(report(Options { rollback: false, ..Options::default() }, Outcome::Deployed), None);
+    }
 
     #[test]
     fn the_last_look_is_not_before_the_end_of_the_time() {

@@ -254,14 +254,6 @@ impl RunConfig {
         }
     }
 
-    /// Whether cdkd has started the run by itself, so that nobody has seen its plan.
-    pub fn is_unattended(&self) -> bool {
-        match &self.task {
-            Task::Deploy(task) => task.guards.is_after_alarm,
-            Task::Destroy(task) => task.conditions.only_if_expired,
-        }
-    }
-
     pub const fn claims(&self) -> &Claims {
         match &self.task {
             Task::Deploy(task) => &task.claims,
@@ -515,7 +507,7 @@ mod tests {
             "review": {
                 "requireApproval": "broadening", "refusesDataLoss": true, "retires": true, "onlyForgets": false,
                 "allowDataLoss": ["Db"], "recreate": ["Jobs"], "moves": MoveResources::default(), "approved": {}, "toSave": null,
-                "refusals": [], "unnamedStages": {"Web/us-east-1": "Dev"}, "isAfterAlarm": true, "expectsRevisions": true,
+                "refusals": [], "unnamedStages": {"Web/us-east-1": "Dev"}, "expectsRevisions": true,
             },
             "stacks": [
                 stack("Web", json!({"tenure": {"app": {"name": "shop"}, "expiry": ["never", 5]}})),

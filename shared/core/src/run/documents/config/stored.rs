@@ -61,8 +61,6 @@ struct ReviewField {
     #[serde(skip_serializing_if = "is_default")]
     triggers: Option<RollbackTriggers>,
     #[serde(skip_serializing_if = "is_default")]
-    is_after_alarm: bool,
-    #[serde(skip_serializing_if = "is_default")]
     expects_revisions: bool,
 }
 
@@ -80,7 +78,6 @@ impl From<StoredTask> for DeployTask {
                 approved: review.approved.map(ApprovedPlan::Deploy),
                 rules: review.rules,
                 triggers: review.triggers,
-                is_after_alarm: review.is_after_alarm,
             },
             requests: ResourceRequests {
                 recreate: review.recreate,
@@ -129,7 +126,6 @@ impl From<DeployTask> for StoredTask {
             unnamed_stages: stacks.iter().filter_map(unnamed_stage).collect(),
             rules: guards.rules,
             triggers: guards.triggers,
-            is_after_alarm: guards.is_after_alarm,
             expects_revisions: stacks.iter().any(|stack| stack.expected_revision.is_some()),
         };
         Self { options, review, pending_outputs, occasion, claims, stacks }

@@ -45,7 +45,6 @@ pub fn restorations(
                 retained: past.retained(&key.stack, &resources, log),
                 created: past.created(&key.stack),
                 has_moves,
-                is_after_alarm: false,
                 resources,
             };
             take_given(&mut restoration, stack, given.get(key), &moment.run);
