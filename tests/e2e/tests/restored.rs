@@ -281,3 +281,60 @@ fn a_retained_table_that_todays_value_of_a_parameter_does_not_fit_refuses_the_ro
     run(api, &["rollback", "RestoredUnfit", "--yes"]).shows("deployed");
     assert_eq!(world.physical_id("RestoredUnfit", "T"), first);
 }
+
+/// Takes out of the state bucket what releases before the log did not write: the log, the origins, and the lists of resources.
+fn store_as_before_the_log(world: &World) {
+    let (api, bucket) = (world.aws.api(), world.aws.state_bucket());
+    for key in api.list_objects(bucket, "").unwrap() {
+        let is_record = key.ends_with("/state.json");
+        if key.contains("/_log/") {
+            api.delete_object(bucket, &key).unwrap();
+        } else if is_record || key.contains("/history/") {
+            let mut document: Value =
+                serde_json::from_slice(&api.get_object(bucket, &key).unwrap().unwrap()).unwrap();
+            let remove = |object: &mut Value, field: &str| object.as_object_mut().unwrap().remove(field);
+            if is_record {
+                remove(&mut document["deploy"], "resources").unwrap();
+                for state in document["resources"].as_object_mut().unwrap().values_mut() {
+                    remove(&mut state["metadata"]["cdkd"], "origin").unwrap();
+                }
+            } else {
+                remove(&mut document, "found");
+                remove(&mut document, "removed");
+            }
+            api.put_object(bucket, &key, document.to_string().as_bytes()).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_release_from_before_the_log_comes_back_where_that_is_certain() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |value: &str, key: &str, mut resources: Value| {
+        resources["Orders"] = retained(table(key));
+        stack("RestoredEarly", &json!(value), &resources)
+    };
+    let first = world.deploy(app("one", "a", json!({ "Kept": retained(queue()) })));
+    let (orders, kept) =
+        (world.physical_id("RestoredEarly", "Orders"), mark(&world, "RestoredEarly", "Kept"));
+    world.deploy(app("two", "b", json!({ "Kept": retained(queue()) })));
+    world.deploy(app("three", "b", json!({ "New": queue() })));
+    let new = world.physical_id("RestoredEarly", "New");
+    store_as_before_the_log(&world);
+
+    run(api, &["rollback", "RestoredEarly", "--yes"]).shows("deployed");
+    assert!(world.held("RestoredEarly") == "two" && !world.queue_lives(&new));
+    assert!(has_marker(&world, "RestoredEarly", "Kept", &kept));
+
+    // Such a history does not say which table the replacement has retained.
+    let start = world.mark();
+    run(api, &["rollback", "--to", first.name(), "--yes"]).refuses("--adopt");
+    assert_eq!(world.mutations(start), [""; 0]);
+    let given = format!("RestoredEarly:Orders={orders}");
+    run(api, &["rollback", "--to", first.name(), "--adopt", &given, "--yes"]).shows("deployed");
+    assert_eq!(
+        [world.held("RestoredEarly"), world.physical_id("RestoredEarly", "Orders")],
+        ["one".to_owned(), orders]
+    );
+}
