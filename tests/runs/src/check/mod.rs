@@ -363,7 +363,8 @@ impl Checker {
                 let was_own =
                     self.former_owners.get(&resource.serial).is_some_and(|it| !it.is_disjoint(&members));
                 let may_return = intent.is_rollback() || self.rolled_back.contains(&resource.serial);
-                let is_free = owners.is_empty() || !STACKS.iter().any(|it| self.view.stack(*it).lists(id));
+                let is_unlisted = !STACKS.iter().any(|it| self.view.stack(*it).lists(id));
+                let is_free = owners.is_empty() || is_unlisted && self.view.resources.contains_key(id);
                 if may_return && is_free && was_own {
                     owners.extend(&intent.stacks);
                 }
