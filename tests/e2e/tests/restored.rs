@@ -338,3 +338,24 @@ fn a_release_from_before_the_log_comes_back_where_that_is_certain() {
         ["one".to_owned(), orders]
     );
 }
+
+#[test]
+fn the_rollback_of_a_pull_request_leaves_production_alone_whichever_app_the_caller_names() {
+    let world = world();
+    let shared = |resources: Value| stack("RestoredShared", &json!("x"), &resources);
+    let taken = || stack("RestoredTaken", &json!("x"), &json!({ "Q": queue() }));
+    let production = json!({ "appName": "restored" });
+    world.deploy_with(shared(json!({})), production.clone()).output();
+    let own = stack("RestoredPull", &json!("x"), &json!({})).after(&["RestoredShared", "RestoredTaken"]);
+    let pull = App::from(shared(json!({}))).stack(taken()).stack(own);
+    let pull = world.deploy_with(pull, json!({ "appName": "restored-pr", "stacks": ["RestoredPull"] }));
+    world.deploy_with(App::from(shared(json!({ "Q": queue() }))).stack(taken()), production).output();
+    let urls = ["RestoredShared", "RestoredTaken"].map(|stack| (stack, mark(&world, stack, "Q")));
+
+    let back = |app: &str| {
+        world.run("cdkd-deploy", &json!({ "rollbackTo": format!("{}~1", pull.name()), "appName": app }))
+    };
+    back("restored").refused("CannotRollBack");
+    assert_eq!(back("restored-pr").outcomes(), ["RestoredPull destroyed"]);
+    assert!(urls.iter().all(|(stack, url)| has_marker(&world, stack, "Q", url)));
+}

@@ -156,9 +156,15 @@ impl<'a> Aim<'a> {
     fn is_of_other_app(&self, key: &RecordKey, record: &Record, undone: &[(EntryKey, StoredEntry)]) -> bool {
         let owner = owner_of(record, undone);
         let member = self.release.stack(key);
+        let is_chosen = member.is_none_or(|stack| !stack.is_dependency);
+        // The caller's app counts only for a release from before it had a name. Otherwise the rollback of a pull request, started in
+        // the folder of the app, would undo the deploys of production.
+        let is_of_caller = owner.is_some()
+            && owner.as_deref() == self.app
+            && (self.release.app.is_none() && is_chosen || self.names_stacks());
         let is_own = owner == self.release.app
-            || owner.is_some() && owner.as_deref() == self.app
-            || owner.is_none() && member.is_none_or(|stack| !stack.is_dependency)
+            || is_of_caller
+            || owner.is_none() && is_chosen
             || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
         // What the app itself has done to a dependency is undone, as long as its owner has not deployed it since.
         let is_by_app = |entry: &EntryKey| {
