@@ -83,7 +83,9 @@ pub(crate) async fn deploy(
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
     }
     let known = view.keep_foreign_exports(run.clone()).await?;
+    let staged = plan.stacks.iter().filter(|stack| stack.record().is_staged());
     let prepared = Prepared {
+        staged: staged.map(|stack| stack.key().clone()).collect(),
         moves: plan.moves.decided,
         watched_since,
         locks: invocation.runs.documents(run).known_locks(),

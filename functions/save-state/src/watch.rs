@@ -59,7 +59,11 @@ pub(crate) async fn report(
     error: Error,
     stacks: &[StackSummary],
 ) -> Result<Error> {
-    let Some(report) = RollbackReport::of(run, &error, stacks) else { return Ok(error) };
+    if !RollbackReport::is_due(run, &error) {
+        return Ok(error);
+    }
+    let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
+    let report = RollbackReport::of(run, stacks, &prepared.staged);
     invocation.runs.documents(&RollbackReport::run_of(run)).write(&report).await?;
     invocation.aws.executions.start(&invocation.settings.region, &report.execution, &report.input).await?;
     Ok(error.hint(report.hint()))

@@ -284,3 +284,31 @@ fn a_consumer_keeps_its_producer_if_the_run_is_stopped_while_it_watches() {
     assert_eq!([world.exported("AlarmsMaker", "alarms-made"), world.held("AlarmsUser")], [arn.clone(), arn]);
     assert_eq!(world.queues("AlarmsMaker"), 1);
 }
+
+#[test]
+fn an_alarm_says_that_it_cannot_undo_a_stopped_run_and_a_rollback_does() {
+    let world = world();
+    let api = world.aws.api();
+    let alarm = Alarm::create(&world, "alarms-twice");
+    let app = |key: &str| {
+        let outputs = json!({ "T": { "Value": { "Ref": "T" }, "Export": { "Name": "alarms-table" } } });
+        let store =
+            Stack::new("AlarmsStore", &json!({ "Resources": { "T": table(key) }, "Outputs": outputs }));
+        App::from(store).stack(consumer("AlarmsShop", &["alarms-table"]))
+    };
+    let with_name = |mut input: Value| {
+        input["appName"] = json!("alarms-twice");
+        input
+    };
+    world.deploy_with(app("one"), with_name(json!({}))).output();
+    let before = world.held("AlarmsShop");
+    api.stop_execution(&start_watching(&world, app("two"), with_name(alarm.input(180)))).unwrap();
+
+    let again = start_watching(&world, app("two"), with_name(alarm.input(180)));
+    alarm.go_off();
+    let cause = api.wait(&again).unwrap().cause_json();
+    assert!(cause["hint"].as_str().unwrap().contains("not the earlier one"), "{cause}");
+    assert_eq!(api.wait(cause["details"]["rollback"].as_str().unwrap()).unwrap().status, "FAILED");
+    run(api, &["rollback", "--app-name", "alarms-twice", "--yes"]).shows("deployed");
+    assert!(world.held("AlarmsShop") == before && api.table(&before).unwrap().is_some());
+}

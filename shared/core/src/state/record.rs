@@ -145,6 +145,8 @@ pub struct Deploy {
     pub attempt: Option<Attempt>,
     /// By id, a digest of the physical resource that it had when the revision was published. A rollback returns to these.
     pub resources: Map<String, Value>,
+    /// Whether a deploy has applied its changes, and has ended while it watched alarms. The stack has not published them.
+    pub is_staged: bool,
     /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
     /// stands for the pending deletes of `Id`.
     pub left_over: Vec<String>,
@@ -198,6 +200,17 @@ pub struct Attempt {
 }
 
 impl Record {
+    /// See [`Deploy::is_staged`].
+    pub fn is_staged(&self) -> bool {
+        self.deploy().is_some_and(|deploy| deploy.is_staged)
+    }
+
+    pub fn set_staged(&mut self, is_staged: bool) {
+        if let Some(deploy) = self.deploy().filter(|deploy| deploy.is_staged != is_staged) {
+            self.set_deploy(&Deploy { is_staged, ..deploy });
+        }
+    }
+
     /// Creates the record of a stack that was never deployed.
     pub fn new(key: &RecordKey) -> Self {
         Self {

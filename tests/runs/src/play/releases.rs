@@ -124,8 +124,11 @@ impl Player<'_> {
             if run.failure.as_ref().is_some_and(|it| it.code == "AlarmTriggered") {
                 let is_as_before =
                     |outcome: &String| ["rolledBack", "notStarted", "unchanged"].contains(&outcome.as_str());
-                self.undone_by_alarm
-                    .insert(format!("{}~1", run.name()), run.outcomes.values().all(is_as_before));
+                let is_undone = run.outcomes.values().all(is_as_before);
+                // What an earlier run has left half done may keep the report from succeeding.
+                if !is_undone || runs.len() == 1 && run.outcomes.keys().all(|it| self.checker.is_plain(*it)) {
+                    self.undone_by_alarm.insert(format!("{}~1", run.name()), is_undone);
+                }
             }
             // A saved plan keeps its expiry.
             if intent.input.get("expireIn").is_some() {

@@ -118,6 +118,7 @@ impl StoredEntry {
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
         Ok(changing_steps(plan).next().is_some()
             || stack.record.has_unfinished_moves()
+            || stack.record.is_staged()
             || stack.reason().leaves()
             || before(stack) != Before::Revision(revision(stack, plan)?))
     }

@@ -21,7 +21,9 @@ fn irremovable(step: &Step) -> Vec<String> {
 impl RunPlan<'_> {
     /// Whether the run has alarms, and changes anything that could set them off.
     pub fn watches_alarms(&self) -> bool {
-        let changes = |stack: &StackPlan| stack.plan().has_steps() || stack.plan().publishes;
+        let changes = |stack: &StackPlan| {
+            stack.plan().has_steps() || stack.plan().publishes || stack.record().is_staged()
+        };
         self.guards.triggers.is_some() && self.stacks.iter().any(changes)
     }
 
@@ -45,6 +47,13 @@ impl RunPlan<'_> {
                 )
             })
         };
-        stack.plan().applies.iter().filter_map(warning).collect()
+        let mut warnings: Vec<String> = stack.plan().applies.iter().filter_map(warning).collect();
+        if stack.record().is_staged() {
+            warnings.push(format!(
+                "an alarm cannot undo what an earlier run has changed in {} before it ended; `cdkdctl rollback` can",
+                stack.key()
+            ));
+        }
+        warnings
     }
 }

@@ -151,6 +151,9 @@ pub fn close_unfinished(
         }
     }
     let record = &mut records.record;
+    if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
+        record.set_staged(begun.is_staged);
+    }
     match (left, record.deploy()) {
         (Some(UnfinishedState::DeletesPending), Some(deploy)) => {
             record.set_deploy(&Deploy { deployed: true, ..deploy });

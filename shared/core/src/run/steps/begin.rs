@@ -32,6 +32,9 @@ pub struct Begun {
     /// Whether an earlier run has left moves that are not finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
+    /// See [`Deploy::is_staged`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_staged: bool,
     /// The revision that the record has named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Digest>,
@@ -59,6 +62,7 @@ impl Begun {
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
             is_moving: records.record.has_unfinished_moves(),
+            is_staged: records.record.is_staged(),
             at: 0,
             retained: retained(&records.record),
             revision: records.revision(),

@@ -32,6 +32,9 @@ pub struct Prepared {
     /// If the run watches alarms: when none of them was in the state `ALARM`.
     #[serde(default, rename = "watchedSince", skip_serializing_if = "Option::is_none")]
     pub watched_since: Option<i64>,
+    /// The stacks that an earlier run has left [staged](crate::state::Deploy::is_staged).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staged: Vec<RecordKey>,
 }
 
 document!(Prepared, "prepared.json", execution);
@@ -103,6 +106,7 @@ impl Prepared {
             moves: Vec::new(),
             locks: Vec::new(),
             watched_since: None,
+            staged: Vec::new(),
         }
     }
 

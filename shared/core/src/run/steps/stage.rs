@@ -29,6 +29,9 @@ pub fn stage(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, e
     publish(&mut published, plan, evaluation);
     let exposed = &records.record.exposed() | &published.record.exposed();
     records.record.set_exposed(exposed);
+    if plan.has_steps() || plan.publishes {
+        records.record.set_staged(true);
+    }
     let stacks =
         evaluation.stacks.iter().map(|(path, stack)| (records.key_of(path), stack.published.clone()));
     Staged { execution: execution.to_owned(), stacks: stacks.collect() }

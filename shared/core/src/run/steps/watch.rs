@@ -10,6 +10,7 @@ use crate::digest::Digest;
 use crate::error::{Cause, Code, Error};
 use crate::input::execution::StartDeploy;
 use crate::input::options::{OnExportChange, Options};
+use crate::name::RecordKey;
 use crate::references::abridged;
 use crate::run::{Run, document};
 
@@ -99,34 +100,45 @@ impl RollbackReport {
         Run::new(format!("{machine}:{name}"), name, deploy.operation)
     }
 
-    /// Returns the report on a deploy that ends with an error and these stacks, if it has rolled back after an alarm.
-    pub fn of(deploy: &Run, error: &Error, stacks: &[StackSummary]) -> Option<Self> {
-        if error.code() != Code::AlarmTriggered {
-            return None;
-        }
-        let execution = Self::run_of(deploy).execution;
-        if *error.details().get("rollback")? != execution {
-            return None;
-        }
+    /// Whether a deploy that ends with this error has rolled back after an alarm.
+    pub fn is_due(deploy: &Run, error: &Error) -> bool {
+        let execution = Value::from(Self::run_of(deploy).execution);
+        error.code() == Code::AlarmTriggered && error.details().get("rollback") == Some(&execution)
+    }
+
+    /// Returns the report on a deploy that ends with these stacks. An earlier run has left those in `staged` with its own changes.
+    pub fn of(deploy: &Run, stacks: &[StackSummary], staged: &[RecordKey]) -> Self {
         let is_as_before = |stack: &&StackSummary| {
             matches!(stack.outcome, Outcome::RolledBack | Outcome::NotStarted | Outcome::Unchanged)
         };
-        let left: Vec<String> =
-            stacks.iter().filter(|stack| !is_as_before(stack)).map(|stack| stack.key().to_string()).collect();
-        let error = (!left.is_empty()).then(|| {
-            let message = format!("the rollback has not brought back {}", abridged(&left, 10, ", "));
+        let left: Vec<RecordKey> =
+            stacks.iter().filter(|stack| !is_as_before(stack)).map(StackSummary::key).collect();
+        let list = |keys: &[RecordKey]| {
+            abridged(&keys.iter().map(ToString::to_string).collect::<Vec<_>>(), 10, ", ")
+        };
+        let failure = if !left.is_empty() {
             let hint = format!(
                 "`cdkdctl logs {}` says why, and `cdkdctl rollback` goes back from here",
                 deploy.name
             );
-            Cause::from(&Error::new(Code::CannotRollBack, message).hint(hint))
-        });
+            Some((format!("the rollback has not brought back {}", list(&left)), hint))
+        } else if !staged.is_empty() {
+            let message = format!(
+                "the rollback has undone this run, but not the earlier one that has ended while it watched {}",
+                list(staged)
+            );
+            Some((message, "`cdkdctl rollback` goes back to the last release".to_owned()))
+        } else {
+            None
+        };
+        let error =
+            failure.map(|(message, hint)| Cause::from(&Error::new(Code::CannotRollBack, message).hint(hint)));
         let input = StartDeploy {
             rollback_to: Some(format!("{}~1", deploy.name)),
             started_by: "an alarm".to_owned(),
             ..StartDeploy::default()
         };
-        Some(Self { execution, input: json!(input), error })
+        Self { execution: Self::run_of(deploy).execution, input: json!(input), error }
     }
 
     /// Returns the hint for the error of the deploy.
@@ -148,16 +160,19 @@ mod tests {
     fn the_report_fails_unless_all_stacks_are_as_before() {
         let run = Run::new("arn:machine:deploy-1".into(), "deploy-1".into(), RunOperation::Deploy);
         let alarm = Trouble::Alarm("errors".into()).during_deploy();
-        let report = |options: Options, outcome: Outcome| {
+        let is_due = |options: Options| RollbackReport::is_due(&run, &error_of_run(&alarm, &run, &options));
+        assert!(is_due(Options::default()) && !is_due(Options { rollback: false, ..Options::default() }));
+        let hint = |outcome: Outcome, staged: &[RecordKey]| {
             let stacks =
                 [StackSummary::new(&key("Api"), Outcome::RolledBack), StackSummary::new(&key("Db"), outcome)];
-            RollbackReport::of(&run, &error_of_run(&alarm, &run, &options), &stacks)
-                .map(|report| report.hint())
+            RollbackReport::of(&run, &stacks, staged).hint()
         };
-        assert_eq!(report(Options::default(), Outcome::NotStarted).unwrap(), RollbackReport::SUCCESS);
-        let failed = report(Options::default(), Outcome::DeletesPending).unwrap();
-        assert!(failed.starts_with("the rollback has not brought back Db (us-east-1):"), "{failed}");
-        assert_eq!(report(Options { rollback: false, ..Options::default() }, Outcome::Deployed), None);
+        assert_eq!(hint(Outcome::NotStarted, &[]), RollbackReport::SUCCESS);
+        assert!(
+            hint(Outcome::DeletesPending, &[])
+                .starts_with("the rollback has not brought back Db (us-east-1):")
+        );
+        assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("not the earlier one"));
     }
 
     #[test]
