@@ -6,8 +6,6 @@ use cdkd_core::plan::Plan;
 use cdkd_core::plan::restoration::{Earlier, Restoration};
 use cdkd_core::plan::undone_creates::retained_under;
 use cdkd_core::provider::identifiers;
-use cdkd_core::revision::history::Occasion;
-use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::state::ResourceState;
 use cdkd_core::{Error, Result};
@@ -39,10 +37,10 @@ pub(crate) async fn take_back(
         return Ok(());
     }
     let revisions = invocation.state.revisions(stack.key());
-    let mut keys = revisions.history().await?.entries;
-    keys.retain(|key| key.occasion == Occasion::Rollback);
-    let rollbacks = Error::collect(each(&keys, |key| revisions.read_entry(key)).await)?;
-    let retained: Vec<&ResourceState> = rollbacks.iter().flat_map(StoredEntry::retained).collect();
+    let keys = revisions.history().await?.entries;
+    let entries = Error::collect(each(&keys, |key| revisions.read_entry(key)).await)?;
+    let retained: Vec<&ResourceState> =
+        keys.iter().zip(&entries).flat_map(|(key, entry)| entry.undone_creates(key.occasion)).collect();
     for (id, state) in retained_under(&names, &retained) {
         if !is_gone(invocation, stack.key(), &state).await {
             plan.take_back(&id, state);

@@ -200,6 +200,8 @@ fn a_commit_whose_named_resources_a_rollback_has_retained_can_be_deployed_again(
     };
     let first = world.deploy(App::from(stack("AlarmsOld", &json!("one"), &json!({}))));
     Alarm::create(&world, "alarms-named").fail_deploy(next(), || world.queues("alarmsnamed") == 2);
+    // The revert of the commit lets go of the queue.
+    world.deploy(stack("AlarmsOld", &json!("one"), &json!({})));
     deploy_again();
 
     run(world.aws.api(), &["rollback", "--to", first.name(), "--yes"]).shows("deployed");

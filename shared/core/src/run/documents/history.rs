@@ -103,10 +103,15 @@ impl Entry {
 }
 
 impl StoredEntry {
-    /// Returns the resources that were to leave the stack and stay in AWS.
-    pub fn retained(&self) -> impl Iterator<Item = &ResourceState> {
-        self.removed.values().filter_map(|removal| match removal {
-            Removal::Retained(state) => Some(&**state),
+    /// Returns the resources that were to leave the stack and stay in AWS because their create was undone: by this run if it is a
+    /// rollback, or else by that of a failed deploy, so that no release has had them.
+    pub fn undone_creates(&self, occasion: Occasion) -> impl Iterator<Item = &ResourceState> {
+        let is_undone = move |identity: &String| {
+            occasion == Occasion::Rollback
+                || self.found.as_ref().is_some_and(|found| found.values().all(|it| it != identity))
+        };
+        self.removed.iter().filter_map(move |(identity, removal)| match removal {
+            Removal::Retained(state) if is_undone(identity) => Some(&**state),
             _ => None,
         })
     }
