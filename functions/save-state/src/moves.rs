@@ -4,7 +4,6 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::planning::moves::{Move, changes};
-use cdkd_core::run::steps::abort::remove_empty_nested;
 use cdkd_core::run::steps::begin::{Begun, note_first_deploy};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
@@ -36,7 +35,8 @@ pub(crate) async fn take_back(invocation: &Invocation, run: &Run, stacks: &[Stac
             let mut records = session.record().await?;
             let returns = changes::returns(&session.key, &records.record, moves);
             session.change(&mut records, returns).await?;
-            let nested = remove_empty_nested(&records.record, &session.found.open);
+            let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
+            let nested = changes::abandoned_stacks(&records.record, &begun);
             session.change(&mut records, nested).await?;
             // No abort follows for a stack that only the moves have put on record.
             let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();

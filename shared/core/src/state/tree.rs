@@ -160,13 +160,17 @@ pub fn missing<'n>(
 /// states can be removed. `busy` says whether the resource state of a stack has to stay all the same, for
 /// example because a call in it may be under way.
 pub fn empty_unfinished(record: &Record, busy: impl Fn(&str) -> bool) -> Vec<String> {
+    empty_stacks(record, |path| record.view(path).is_some_and(ResourceState::is_unfinished) && !busy(path))
+}
+
+/// Returns the paths of the nested stacks that may go and have nothing else in them, the innermost first.
+pub fn empty_stacks(record: &Record, may_go: impl Fn(&str) -> bool) -> Vec<String> {
     let mut empty: Vec<String> = Vec::new();
     for path in paths(record).into_iter().rev() {
-        let state = record.resource(&path);
         let filled =
             record.resources().any(|(id, _)| is_inside(id, &path) && !empty.iter().any(|it| it == id))
                 || record.pending_deletes().iter().any(|pending| is_inside(&pending.logical_id, &path));
-        if state.is_some_and(|state| state.is_unfinished()) && !filled && !busy(&path) {
+        if !filled && may_go(&path) {
             empty.push(path);
         }
     }

@@ -19,6 +19,7 @@ use crate::references::extract::digest;
 use crate::references::identities::contains_name;
 use crate::references::read_values::ANY_OUTPUT;
 use crate::references::removed::RemovedResources;
+use crate::run::steps::begin::Begun;
 use crate::schedule::reachable;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
@@ -197,6 +198,12 @@ pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Chang
         }
     }
     changes
+}
+
+/// Returns the changes that remove the nested stacks which only the moves have put on record, after their [`returns`].
+pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
+    let is_new = |path: &str| record.view(path).is_some() && begun.nested().all(|earlier| earlier != path);
+    tree::empty_stacks(record, is_new).into_iter().map(|logical_id| Change::Remove { logical_id }).collect()
 }
 
 /// Returns the resources of a stack that name one which arrives there. They have got its name through an import or a read, so no
