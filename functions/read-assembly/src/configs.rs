@@ -94,7 +94,11 @@ impl Sources<'_> {
             |id: &String| config.restoration.as_ref().is_some_and(|it| it.retained.contains_key(id));
         let existing = input.existing.of(stack.names()).into_iter().filter(|(id, _)| !is_restored(id));
         config.existing = existing.collect();
-        config.new_triggers.clone_from(&input.rollback_triggers);
+        // The alarms of another app's stack are as much that app's as the stack is.
+        let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
+        if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
+            config.new_triggers.clone_from(&input.rollback_triggers);
+        }
         config.expiry = input.expiry().map(|expiry| (expiry, settings::now()));
         if !input.options.publish_only {
             config.parameters = GivenParameters {

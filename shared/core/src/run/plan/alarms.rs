@@ -1,6 +1,7 @@
-//! Says before a deploy what the rollback after an alarm could not bring back.
+//! Says before a deploy what the rollback after an alarm could not bring back, and which alarms the deploy takes away.
 
 use super::{RunPlan, StackPlan};
+use crate::input::triggers::RollbackTriggers;
 use crate::plan::{Operation, Step, is_deleted_first, kept_by_aws};
 use crate::schema;
 
@@ -27,11 +28,34 @@ impl RunPlan<'_> {
         self.guards.triggers.is_some() && self.stacks.iter().any(changes)
     }
 
-    /// Returns a warning for each step of a stack that an alarm could not undo entirely.
+    /// Returns what the plan of a stack means for the alarms of the run.
     pub(super) fn warnings_of_alarms(&self, stack: &StackPlan) -> Vec<String> {
-        if self.guards.triggers.is_none() || !self.config.deploy().is_ok_and(|task| task.options.rollback) {
-            return Vec::new();
+        let Some(triggers) = &self.guards.triggers else { return Vec::new() };
+        let mut warnings: Vec<String> =
+            stack.plan().steps().filter_map(|step| lost_trigger(step, triggers)).collect();
+        if self.config.deploy().is_ok_and(|task| task.options.rollback) {
+            warnings.extend(stack.lasting_changes());
         }
+        warnings
+    }
+}
+
+/// Returns a warning if a step deletes an alarm that the stacks go on watching.
+fn lost_trigger(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
+    let is_alarm =
+        ["AWS::CloudWatch::Alarm", "AWS::CloudWatch::CompositeAlarm"].contains(&step.type_name.as_str());
+    let is_deleted = matches!(step.operation, Operation::Delete | Operation::Replace) && !step.retains();
+    let name = step.identifier.as_ref().filter(|_| is_alarm && is_deleted)?;
+    triggers.alarm_arns.iter().any(|arn| arn.ends_with(&format!(":alarm:{name}"))).then(|| {
+        format!(
+            "the deploy deletes the alarm `{name}`, which the stacks watch; the next one has to name others with `--rollback-trigger-alarm-arns`"
+        )
+    })
+}
+
+impl StackPlan {
+    /// Returns a warning for each change that an alarm could not undo entirely.
+    fn lasting_changes(&self) -> Vec<String> {
         let warning = |step: &Step| {
             let id = &step.logical_id;
             if deletes_early(step) {
@@ -47,11 +71,11 @@ impl RunPlan<'_> {
                 )
             })
         };
-        let mut warnings: Vec<String> = stack.plan().applies.iter().filter_map(warning).collect();
-        if stack.record().is_staged() {
+        let mut warnings: Vec<String> = self.plan().applies.iter().filter_map(warning).collect();
+        if self.record().is_staged() {
             warnings.push(format!(
                 "an alarm cannot undo what an earlier run has changed in {} before it ended; `cdkdctl rollback` can",
-                stack.key()
+                self.key()
             ));
         }
         warnings

@@ -218,6 +218,20 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
 }
 
 #[test]
+fn a_plan_warns_if_it_deletes_an_alarm_that_the_stacks_watch() {
+    let alarm = json!({"Type": "AWS::CloudWatch::Alarm", "Properties": {}});
+    let alarm_arns = vec!["arn:aws:cloudwatch:us-east-1:123456789012:alarm:the-errors".into()];
+    let triggers = Some(RollbackTriggers { alarm_arns, monitoring_time_minutes: 1 });
+    let config = deploy(Guards { triggers, ..Guards::default() }, &["Api"]);
+    let api = stack("Api", &json!({"Errors": alarm, "Other": alarm}), &json!({"News": topic()}));
+    let warnings = plan(&config, vec![api]).views(&Surroundings::default()).remove(0).warnings;
+    assert!(
+        matches!(&warnings[..], [only] if only.contains("deletes the alarm `the-errors`")),
+        "{warnings:?}"
+    );
+}
+
+#[test]
 fn one_verdict_has_all_refusals() {
     let rules = Rules { saved_plans: vec!["Api".into()], ..Rules::default() };
     let config =

@@ -32,7 +32,7 @@ impl Trouble {
     /// Returns the error of a deploy that has not changed anything yet.
     pub fn before_deploy(&self) -> Error {
         Error::new(Code::AlarmTriggered, format!("{self}, so nothing is deployed")).hint(
-            "go back with `cdkdctl rollback`, or deploy with `--rollback-trigger-alarm-arns none`, which takes the triggers off the stacks",
+            "go back with `cdkdctl rollback`, or name other alarms with `--rollback-trigger-alarm-arns`; `none` takes them off the stacks",
         )
     }
 
