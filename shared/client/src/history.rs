@@ -1,5 +1,7 @@
 //! Reads the log of releases, the histories of stacks and their owners from the state bucket.
 
+use std::collections::BTreeSet;
+
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{Before, EntryKey};
 use cdkd_core::revision::log::{self, Log, LoggedRun};
@@ -127,6 +129,14 @@ impl Client {
             Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate }))
         };
         let items: Vec<_> = stream::iter(found).take(most).map(read).buffered(READS).try_collect().await?;
-        Ok(items.into_iter().flatten().collect())
+        let mut items: Vec<HistoryItem> = items.into_iter().flatten().collect();
+        // A run that has not published its revision has left the stack with that of the run before.
+        let mut known = BTreeSet::new();
+        for item in items.iter_mut().filter(|item| item.fate != Fate::Unpublished) {
+            if known.insert(item.stack.clone()) {
+                item.fate = Fate::Current;
+            }
+        }
+        Ok(items)
     }
 }

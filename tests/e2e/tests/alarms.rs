@@ -65,7 +65,8 @@ impl<'w> Alarm<'w> {
             let deploy = scope.spawn(|| run(self.world.aws.api(), &arguments));
             wait_until(|| is_due() || deploy.is_finished());
             self.go_off();
-            deploy.join().unwrap().refuses(SUCCESS);
+            let said = deploy.join().unwrap().refuses(SUCCESS);
+            assert!(said.contains("watches its alarms for"), "{said}");
         });
     }
 }
@@ -137,6 +138,7 @@ fn an_alarm_brings_back_the_release_before_with_its_data() {
     assert_eq!((world.held(name), ids()), ("one".into(), before.clone()));
     assert!(api.table(&before[0]).unwrap().is_some() && world.queue_lives(&before[1]));
     assert_eq!(world.queues("AlarmedNew"), 0);
+    run(api, &["history", name]).shows(", current");
     world.check_not_on_record("AlarmedNew");
 
     calm_down();

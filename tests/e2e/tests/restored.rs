@@ -54,7 +54,8 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
     let replaced = world.deploy(app("two"));
     let second = world.physical_id("RestoredKey", "Orders");
 
-    run(api, &["rollback", "RestoredKey", "--dry-run"]).shows("returns with its data");
+    let plan = run(api, &["rollback", "RestoredKey", "--dry-run"]).shows("returns with its data");
+    assert!(plan.contains(&format!("`{second}`")), "{plan}");
     run(api, &["rollback", "RestoredKey", "--yes"]).shows("deployed");
     assert_eq!(
         [world.physical_id("RestoredKey", "Orders"), world.held("RestoredKey")],

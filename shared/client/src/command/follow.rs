@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
+use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::plan::show::{Remarks, StackView, report};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackOfLevel;
@@ -15,6 +16,7 @@ use cdkd_core::run::reports::progress::Progress;
 use cdkd_core::run::reports::result::{OutputView, ResultView, view};
 use cdkd_core::run::steps::apply::{DoneStep, Work};
 use cdkd_core::run::steps::finish::StackResult;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::estimate::Estimates;
@@ -149,7 +151,11 @@ pub async fn follow_with(
                 work.estimates = found.await.unwrap_or_default();
             }
             // Without the right to read the progress, the run is followed all the same.
-            for (stack, progress) in progress(client, &folder, &mut work).await.unwrap_or_default() {
+            let found = progress(client, &folder, &mut work).await.unwrap_or_default();
+            if let Some(note) = work.note.take() {
+                terminal.note(&note);
+            }
+            for (stack, progress) in found {
                 work.update(&stack, progress, terminal);
             }
             terminal.status(&work.status(began.elapsed(), terminal));
@@ -226,16 +232,27 @@ async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<
     }
 }
 
-/// The part of `run.json` that names the stacks.
-#[derive(serde::Deserialize)]
-struct Levels {
-    levels: Vec<Vec<StackOfLevel>>,
+/// Returns the document `run.json` of a run, once it has selected its stacks.
+async fn config_of_run(client: &Client, folder: &str) -> Result<Option<Value>> {
+    let run = client.document(&format!("{folder}/run.json")).await?;
+    Ok(run.and_then(|text| serde_json::from_slice(&text).ok()))
+}
+
+fn stacks_in(config: &Value) -> Option<Vec<StackOfLevel>> {
+    Vec::<Vec<StackOfLevel>>::deserialize(&config["levels"]).ok().map(|levels| levels.concat())
 }
 
 /// Returns the stacks of a run, once it has selected them.
 pub async fn stacks_of_run(client: &Client, folder: &str) -> Result<Option<Vec<StackOfLevel>>> {
-    let run = client.document(&format!("{folder}/run.json")).await?;
-    Ok(run.and_then(|text| serde_json::from_slice::<Levels>(&text).ok()).map(|run| run.levels.concat()))
+    Ok(config_of_run(client, folder).await?.as_ref().and_then(stacks_in))
+}
+
+/// Says why a deploy will go on after its last step, if it watches alarms.
+fn note_on_alarms(config: &Value) -> Option<String> {
+    let triggers = RollbackTriggers::deserialize(&config["task"]["deploy"]["review"]["triggers"]).ok()?;
+    let time = span(i64::from(triggers.monitoring_time_minutes) * 60);
+    let is_watched = triggers.monitoring_time_minutes > 0 && config["run"]["dryRun"] != true;
+    is_watched.then(|| format!("after its changes, the deploy watches its alarms for {time}"))
 }
 
 /// Returns a line for each step of a run that has ended. Of a stopped run, only its progress may have them.
@@ -262,10 +279,12 @@ pub async fn steps_of_ended(
 async fn progress(
     client: &Client,
     folder: &str,
-    RunView { stacks, constructs: names, .. }: &mut RunView,
+    RunView { stacks, constructs: names, note, .. }: &mut RunView,
 ) -> Result<Vec<(String, Progress)>> {
     if stacks.is_none() {
-        let run = stacks_of_run(client, folder).await?;
+        let config = config_of_run(client, folder).await?;
+        *note = config.as_ref().and_then(note_on_alarms);
+        let run = config.as_ref().and_then(stacks_in);
         if run.is_some() {
             names.stacks.extend(constructs(client, folder).await.stacks);
         }
@@ -284,6 +303,8 @@ async fn progress(
 struct RunView {
     /// The folders of the stacks, once they are known.
     stacks: Option<Vec<String>>,
+    /// What has yet to be said about the run as a whole.
+    note: Option<String>,
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
     constructs: Constructs,

@@ -93,7 +93,8 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
             terminal
                 .print(&format!("a later deploy of {} has yet to delete old resources: {ids}", stack.key));
         }
-        for read in reads.outdated_in(&stack.key) {
+        // A run may have given the stack values that it has yet to publish.
+        for read in reads.outdated_in(&stack.key).into_iter().filter(|_| stack.state != StackState::Locked) {
             let value = format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
             let trouble = read.trouble().unwrap_or_default();
             terminal.print(&one_line(&format!("{} reads {value}, {trouble}", stack.key)));

@@ -123,6 +123,7 @@ pub fn build_restoring(
     let mut deletes = deletes_in(tree, record)?;
     if let Some(restoration) = restoration {
         cancel_deletes(&applies, &mut deletes);
+        warnings.extend(restoration.warnings_of_retained(applies.iter().chain(&deletes)));
         warnings.extend(restoration.spare(&mut applies, record));
         warnings.extend(restoration.spare(&mut deletes, record));
         warnings.extend(restoration.warnings_of_successors(&applies, record));

@@ -175,6 +175,22 @@ impl Restoration {
         warnings
     }
 
+    /// Returns a warning for each resource with data that an undone run has added, and that its policy leaves in AWS.
+    pub(super) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
+        let stays = |step: &&Step| step.removes() && step.retains() && !step.may_replace && !step.lets_go();
+        let warning = |step: &Step| {
+            let state =
+                step.before.as_ref().filter(|it| holds_data(it.resource_type()) && !self.has_anywhere(it))?;
+            Some(format!(
+                "the {} `{}` of `{}` stays in AWS with what has been written to it, and leaves the stack",
+                state.resource_type(),
+                state.physical_id(),
+                step.logical_id
+            ))
+        };
+        steps.filter(stays).filter_map(warning).collect()
+    }
+
     fn why_it_stays(&self, id: &str, state: &ResourceState) -> String {
         let why = if self.has_anywhere(state) {
             "the release had it"

@@ -207,7 +207,7 @@ pub(crate) fn failed_call(
 ) -> Error {
     let hint = match code {
         "AlreadyExists" => {
-            "a resource with that name exists that this stack did not create: rename one of them"
+            "a resource with that name exists that this stack did not create: rename one of them, or take it over with `--adopt`"
         }
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission (parameter `ExecPolicies` of the installation)"

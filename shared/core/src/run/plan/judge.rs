@@ -306,7 +306,11 @@ impl RunPlan<'_> {
             // Termination protection does not keep a stack whose creation is rolled back, as in CloudFormation.
             Action::Rollback if stack.record().is_new() => None,
             Action::Rollback => {
-                Some(error.hint("name only the other stacks, or deploy it without the protection first"))
+                let restoration = self.deployments().find_map(|deployment| deployment.stack.restoration());
+                let release = restoration.map_or_else(|| "RUN~1".to_owned(), |it| it.moment.name());
+                Some(error.hint(format!(
+                    "name only the other stacks, or deploy it without the protection and then run `cdkdctl rollback --to {release}`"
+                )))
             }
             Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(
                 "put the stack back into the app, and deploy it once with `terminationProtection: false`",
