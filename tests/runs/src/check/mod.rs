@@ -363,7 +363,11 @@ impl Checker {
                 let was_own =
                     self.former_owners.get(&resource.serial).is_some_and(|it| !it.is_disjoint(&members));
                 let may_return = intent.is_rollback() || self.rolled_back.contains(&resource.serial);
-                let is_unlisted = !STACKS.iter().any(|it| self.view.stack(*it).lists(id));
+                // A stack keeps its claim while it has a journal, although that may be about something else.
+                let has_journal =
+                    |owner: &StackName| STACKS.contains(owner) && self.view.stack(*owner).has_journal;
+                let is_unlisted =
+                    owners.iter().all(has_journal) && !STACKS.iter().any(|it| self.view.stack(*it).lists(id));
                 let is_free = owners.is_empty() || is_unlisted && self.view.resources.contains_key(id);
                 if may_return && is_free && was_own {
                     owners.extend(&intent.stacks);
