@@ -316,3 +316,21 @@ fn an_alarm_says_that_it_cannot_undo_a_stopped_run_and_a_rollback_does() {
     run(api, &["rollback", "--app-name", "alarms-twice", "--yes"]).shows("deployed");
     assert!(world.held("AlarmsShop") == before && api.table(&before).unwrap().is_some());
 }
+
+#[test]
+fn a_recreate_that_is_repeated_after_a_stop_does_not_bring_the_first_resource_back() {
+    let world = world();
+    let alarm = Alarm::create(&world, "alarms-again");
+    let app = || stack("AlarmsAgain", &json!("x"), &json!({ "Q": queue() }));
+    let recreating = |minutes: u32| {
+        let mut input = alarm.input(minutes);
+        input["recreate"] = json!(["Q"]);
+        input
+    };
+    world.deploy(app());
+    let first = world.physical_id("AlarmsAgain", "Q");
+    world.aws.api().stop_execution(&start_watching(&world, app(), recreating(180))).unwrap();
+
+    assert_eq!(world.deploy_with(app(), recreating(0)).word(), "deployed");
+    assert!(!world.queue_lives(&first) && world.queues("AlarmsAgain") == 1);
+}

@@ -58,7 +58,9 @@ impl Deploy<'_> {
                 && self.restoration.is_some_and(|it| !it.has(target.logical_id, state))
         };
         Box::pin(engine.check_departures(target.logical_id, &is_displaced)).await?;
-        let is_outdated = |state: &ResourceState| self.is_outdated(target, state) || is_displaced(state);
+        let is_outdated = |state: &ResourceState| {
+            step.is_forced() || self.is_outdated(target, state) || is_displaced(state)
+        };
         if let Some(earlier) = engine.revivable(target, &is_outdated).await? {
             let state = target.noted(&earlier.state);
             let revived = vec![put(target.logical_id, state.clone())];

@@ -196,7 +196,7 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     let state = left.before.as_ref().filter(|it| left.id != left.logical_id && Remnant::of(it).is_none())?;
     let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
-    (is_new && step.restores.is_none() && step.provisioner.can_import()).then(|| {
+    (is_new && !step.is_forced() && step.restores.is_none() && step.provisioner.can_import()).then(|| {
         format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.physical_id())
     })
 }
