@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, QUEUE, Stack, World, setting, world};
+use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -359,4 +359,20 @@ fn the_rollback_of_a_pull_request_leaves_production_alone_whichever_app_the_call
     back("restored").refused("CannotRollBack");
     assert_eq!(back("restored-pr").outcomes(), ["RestoredPull destroyed"]);
     assert!(urls.iter().all(|(stack, url)| has_marker(&world, stack, "Q", url)));
+}
+
+#[test]
+fn the_rename_of_a_producer_is_undone_together_with_its_unchanged_consumer() {
+    let world = world();
+    let app = |name: &str| {
+        App::from(producer(name, &["restored-moving"])).stack(consumer("RestoredUser", &["restored-moving"]))
+    };
+    let input = json!({ "appName": "restored-renamed", "prune": true, "moveResources": "auto" });
+    world.deploy_with(app("RestoredFirst"), input.clone()).output();
+    let url = mark(&world, "RestoredFirst", "Q");
+    world.deploy_with(app("RestoredSecond"), input).output();
+
+    run(world.aws.api(), &["rollback", "--app-name", "restored-renamed", "--yes"]).shows("deployed");
+    assert!(has_marker(&world, "RestoredFirst", "Q", &url));
+    assert_eq!(world.imports("RestoredUser"), ["restored-moving<RestoredFirst"]);
 }

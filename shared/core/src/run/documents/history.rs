@@ -19,7 +19,7 @@ use crate::revision::history::{Before, EntryKey, Occasion};
 use crate::run::plan::StackReason;
 use crate::run::queue::roster::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
-use crate::state::{ResourceLocation, ResourceState};
+use crate::state::{Import, ResourceLocation, ResourceState};
 
 /// What a run was about to do to a stack. It has no values of properties.
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
@@ -116,7 +116,7 @@ impl StoredEntry {
         })
     }
 
-    /// Whether a plan gives a stack another revision, or changes its resources.
+    /// Whether a plan gives a stack another revision, or changes its resources or its producers.
     ///
     /// # Errors
     /// Returns the errors of [`BoundStack::revision`](crate::run::planning::stack::BoundStack::revision).
@@ -124,6 +124,7 @@ impl StoredEntry {
         Ok(changing_steps(plan).next().is_some()
             || stack.record.has_unfinished_moves()
             || stack.record.is_staged()
+            || gets_other_producer(stack, plan)
             || stack.reason().leaves()
             || before(stack) != Before::Revision(revision(stack, plan)?))
     }
@@ -194,6 +195,15 @@ impl StoredEntry {
 /// Whether a resource with data could be found again after its stack is gone, without mistaking a later one of its name for it.
 fn may_outlive_stack(state: &ResourceState) -> bool {
     holds_data(state.resource_type()) && (!is_deleted(state) || has_generated_id(state))
+}
+
+/// Whether an import comes from another stack than before. It can go back there only in a run that has its consumers.
+fn gets_other_producer(stack: &UnplannedStack, plan: &Plan) -> bool {
+    let mut imports = stack.records().flat_map(|(_, record)| record.reads::<Import>().unwrap_or_default());
+    imports.any(|import| {
+        let found = plan.imports.exports.get(&import.export_name);
+        found.is_some_and(|found| found.producer.stack.as_str() != import.source_stack)
+    })
 }
 
 fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
