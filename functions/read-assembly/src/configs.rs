@@ -3,6 +3,7 @@
 use cdkd_aws::settings;
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
+use cdkd_core::input::expiry::Expiry;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::{GivenParameters, StackConfig};
 use cdkd_core::run::plan::StackReason;
@@ -74,6 +75,12 @@ impl Sources<'_> {
         // The input says nothing about the stacks that the run has added by itself.
         if config.reason != StackReason::Follower && !config.reason.leaves() {
             self.take_input(stack, &mut config);
+        }
+        if let Some(member) = self.members.get(&key) {
+            let now = settings::now();
+            let expiry = member.expires_at.map(|end| (Expiry::After((end - now).max(0)), now));
+            config.expiry = config.expiry.or(expiry);
+            config.new_triggers = config.new_triggers.or_else(|| member.rollback_triggers.clone());
         }
         config
     }

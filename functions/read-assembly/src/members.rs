@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::assets::table::AssetRedirections;
 use cdkd_core::digest::Digest;
+use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::restoration::Restoration;
 use cdkd_core::revision::Revision;
@@ -29,6 +30,9 @@ pub(crate) struct Member {
     pub restored_parameters: Option<Map<String, Value>>,
     /// In a rollback, the resources to which it goes back.
     pub restoration: Option<Restoration>,
+    /// The alarms and the expiry of a stack that a rollback brings back.
+    pub rollback_triggers: Option<RollbackTriggers>,
+    pub expires_at: Option<i64>,
 }
 
 impl Member {
@@ -43,6 +47,8 @@ impl Member {
             expected_revision: None,
             restored_parameters: None,
             restoration: None,
+            rollback_triggers: None,
+            expires_at: None,
         }
     }
 

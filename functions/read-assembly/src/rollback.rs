@@ -115,7 +115,7 @@ pub(crate) async fn read_stacks(
     let mut descriptions = BTreeMap::new();
     let mut members = Members::new();
     let mut newer = Vec::new();
-    for (key, Returning { record, revision, .. }) in stacks {
+    for (key, Returning { record, revision, undone }) in stacks {
         let Some(revision) = revision else {
             notices.push(format!("{key} did not exist then, and is destroyed"));
             newer.push((key, record));
@@ -127,7 +127,13 @@ pub(crate) async fn read_stacks(
             ));
         }
         descriptions.insert(key.clone(), revision.description());
-        members.insert(key.clone(), member(&aim, &key, &record, revision));
+        let mut member = member(&aim, &key, &record, revision);
+        let left =
+            undone.into_iter().map(|(_, stored)| stored).find(|stored| stored.entry.revision.is_none());
+        if let Some(left) = left.filter(|_| record.is_new()) {
+            (member.rollback_triggers, member.expires_at) = (left.rollback_triggers, left.expires_at);
+        }
+        members.insert(key, member);
     }
     let location =
         write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &descriptions))

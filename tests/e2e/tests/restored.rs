@@ -376,3 +376,16 @@ fn the_rename_of_a_producer_is_undone_together_with_its_unchanged_consumer() {
     assert!(has_marker(&world, "RestoredFirst", "Q", &url));
     assert_eq!(world.imports("RestoredUser"), ["restored-moving<RestoredFirst"]);
 }
+
+#[test]
+fn a_pruned_stack_comes_back_with_its_expiry() {
+    let world = world();
+    let input = json!({ "appName": "restored-brief", "prune": true, "expireIn": "3d" });
+    world.deploy_with(stack("RestoredBrief", &json!("x"), &json!({})), input.clone()).output();
+    let end = || world.record("RestoredBrief")["deploy"]["expiresAt"].as_i64().unwrap();
+    let before = end();
+    world.deploy_with(stack("RestoredNext", &json!("x"), &json!({})), input).output();
+
+    run(world.aws.api(), &["rollback", "--app-name", "restored-brief", "--yes"]).shows("deployed");
+    assert_eq!(end(), before);
+}

@@ -10,6 +10,7 @@ use crate::digest::Digest;
 use crate::error::Result;
 use crate::format::Format;
 use crate::input::options::is_default;
+use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::plan::ownership::has_generated_id;
 use crate::plan::restoration::{ReleasedResources, identity_of, release_of};
@@ -74,6 +75,11 @@ pub struct StoredEntry {
     /// What is to become of the resources that leave the stack, by their identities.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, Removal>,
+    /// If the stack leaves, the alarms and the expiry with which it comes back. No revision has them.
+    #[serde(default, rename = "rollbackTriggers", skip_serializing_if = "Option::is_none")]
+    pub rollback_triggers: Option<RollbackTriggers>,
+    #[serde(default, rename = "expiresAt", skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<i64>,
 }
 
 impl Format for StoredEntry {
@@ -182,8 +188,14 @@ impl StoredEntry {
             moves: record.arrivals().filter_map(moved).collect(),
             imported: own.existing.keys().filter(|id| record.view(id).is_none()).cloned().collect(),
         };
-        let stored =
-            Self { entry, found: release_of(record), removed: plan.steps().filter_map(removal).collect() };
+        let settings = record.deploy().filter(|_| own.reason.leaves()).unwrap_or_default();
+        let stored = Self {
+            entry,
+            found: release_of(record),
+            removed: plan.steps().filter_map(removal).collect(),
+            rollback_triggers: settings.rollback_triggers,
+            expires_at: settings.expires_at,
+        };
         let occasion = if own.reason == StackReason::Follower { Occasion::Follow } else { task.occasion };
         Ok(Some((
             EntryKey { at: stack.begun_at, occasion, before: before(stack), run: config.run.name.clone() },
