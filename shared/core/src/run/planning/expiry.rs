@@ -26,9 +26,10 @@ pub fn ending<'r>(records: &[Extract<'r>], now: i64) -> Vec<&'r RecordKey> {
     records.iter().filter(is_ending).map(|(key, _)| *key).collect()
 }
 
-/// Whether a stack that has been warned of may go, as far as its own record says.
+/// Whether a stack that has been warned of may go, as far as its own record says. A deploy that has left it staged may have been
+/// about to end the expiry.
 pub fn is_over(deploy: &Deploy, now: i64) -> bool {
-    deploy.expires_at.is_some_and(|end| end <= now) && !deploy.termination_protection
+    deploy.expires_at.is_some_and(|end| end <= now) && !deploy.termination_protection && !deploy.is_staged
 }
 
 /// Returns those of the stacks that are `over` which nothing needs any more. Each group is one run, and has several stacks only if
