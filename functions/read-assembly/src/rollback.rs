@@ -6,6 +6,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::description::assembly;
+use cdkd_core::assembly::forget::has_forgotten;
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
@@ -225,7 +226,8 @@ async fn returning(
         let lost = || cannot_go_back(key, first, "that revision is no longer kept");
         let revision = revisions.read_earlier(digest).await?.ok_or_else(lost)?;
         // A stack gets an empty revision while it is pruned.
-        Ok::<_, Error>(Some(revision).filter(Revision::has_resources))
+        let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
+        Ok::<_, Error>(exists.then_some(revision))
     };
     let reads =
         keys.iter().map(|it| async move { Ok::<_, Error>((it.clone(), revisions.read_entry(it).await?)) });

@@ -28,6 +28,11 @@ pub fn forgotten(template: &Template) -> impl Iterator<Item = LogicalId> {
     ids.filter_map(|id| id.as_str()?.parse().ok())
 }
 
+/// Whether resources have been taken out of a template. Its stack exists even if none is left.
+pub fn has_forgotten(template: &Value) -> bool {
+    !template["Metadata"][FORGOTTEN].is_null()
+}
+
 impl Forgotten<'_> {
     /// Takes the resources out of a template. What refers to them gets the value on record instead. Only exports of such a value
     /// are removed, so that the deploy is refused while other stacks import them. Returns the logical ids of those it has found.
