@@ -602,7 +602,14 @@ impl<'a> PlannedStacks<'a> {
         let (before, intent) = (self.scene.before, &self.run.intent);
         self.imports().any(|(name, import)| {
             let Some((from, _)) = before.export(import).filter(|_| self.exporter(import).is_none()) else {
-                return self.exporter(import).is_none();
+                // A deploy that fails between the writes of two records may lose an export that moves from one to the other.
+                // Only the deploy of its app publishes that again.
+                let has_lost_it = |from: StackName| {
+                    before.export(import).is_none()
+                        && !intent.stacks.contains(&from)
+                        && !self.scene.checker.is_settled(from)
+                };
+                return self.exporter(import).is_none_or(has_lost_it);
             };
             let (seen, has_it) = (
                 before.stack(from),
