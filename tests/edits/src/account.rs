@@ -8,10 +8,10 @@ use std::process::Command;
 use cdkd_test_support::{ACCOUNT, Api, Json, LocalAws, Options, REGION};
 use serde_json::{Value, json};
 
-use crate::Result;
 use crate::history::Commit;
 use crate::inventory::{Ignored, Inventory, text};
 use crate::names::Names;
+use crate::{Result, alarm};
 
 /// Stands for the command line tool of CDK. It hands out the assembly that the file `commit` names, which is synthesized already.
 const CDK: &str = r#"#!/bin/sh
@@ -57,6 +57,7 @@ impl Account {
         let cdk = account.write("node_modules/.bin/cdk", CDK)?;
         fs::set_permissions(cdk, fs::Permissions::from_mode(0o755)).map_err(|error| error.to_string())?;
         account.run(&["bootstrap", REGION])?;
+        alarm::create(account.api())?;
         account.ignore_all()?;
         Ok(account)
     }

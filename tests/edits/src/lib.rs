@@ -2,6 +2,7 @@
 //! each deploy what became of it. `docs/changing-app.md` describes the checks.
 
 mod account;
+mod alarm;
 mod checks;
 mod history;
 mod inventory;

@@ -9,7 +9,7 @@ use crate::history::Commit;
 use crate::refusals::{Remedy, remedy};
 use crate::terminal::Terminal;
 use crate::ways::{Additions, Deployer};
-use crate::{Report, Result, Way};
+use crate::{Report, Result, Way, alarm};
 
 pub struct Team {
     // `watch` ends before its emulator does.
@@ -21,6 +21,11 @@ pub struct Team {
     /// What the commands for the current commit have printed.
     output: String,
     pub report: Report,
+}
+
+/// Whether a commit only undoes the last deploy.
+fn goes_back(earlier: &Commit, commit: &Commit) -> bool {
+    commit.edits == ["go-back"] && earlier.hint.is_none()
 }
 
 impl Team {
@@ -52,7 +57,13 @@ impl Team {
         arguments.extend((!arguments.is_empty()).then(|| "--exclusively".to_owned()));
         arguments.extend(commit.updates_consumers.then(|| "--update-consumers".to_owned()));
         arguments.extend(commit.prunes.then(|| "--prune".to_owned()));
-        let mut faults = self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?;
+        let mut faults = Vec::new();
+        let has_alarm = way == Way::Alarm && commit.hint.is_none();
+        if let Some(earlier) = earlier.filter(|earlier| has_alarm && !goes_back(earlier, commit)) {
+            faults.extend(self.deploy_and_undo(earlier, commit, &arguments)?);
+        }
+        let way = if way == Way::Alarm { Way::Terminal } else { way };
+        faults.extend(self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?);
         if commit.hint.is_some() {
             faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);
         }
@@ -60,6 +71,23 @@ impl Team {
         faults.extend(plan::check_nothing_is_left(&self.account, commit).err());
         faults.extend(equal::check(&equal::describe(&self.account, &self.deployed), reference()?).err());
         self.report.edits += commit.edits.len();
+        Ok(faults)
+    }
+
+    /// Lets an alarm undo the deploy of a commit, and returns what is not as before.
+    fn deploy_and_undo(
+        &mut self,
+        earlier: &Commit,
+        commit: &Commit,
+        arguments: &[String],
+    ) -> Result<Vec<String>> {
+        // A running `watch` would deploy the commit by itself.
+        self.deployer = Deployer::default();
+        alarm::deploy_and_undo(&self.account, commit, arguments)?;
+        let after = self.account.snapshot()?;
+        let mut faults = Vec::from_iter(alarm::check(&self.deployed, &after, commit).err());
+        faults.extend(live::check(self.account.api(), &after.names, Some(commit), earlier).err());
+        self.deployed = after;
         Ok(faults)
     }
 
@@ -73,7 +101,7 @@ impl Team {
         must_be_refused: bool,
     ) -> Result<Vec<String>> {
         let at_risk = earlier.map(|earlier| data::at_risk(earlier, commit)).unwrap_or_default();
-        let goes_back = commit.edits == ["go-back"] && earlier.is_some_and(|it| it.hint.is_none());
+        let goes_back = earlier.is_some_and(|earlier| goes_back(earlier, commit));
         let mut additions = Additions { arguments, approves_loss: false, goes_back };
         let was_refused = !self.attempt(way, commit, &additions)?;
         if was_refused {

@@ -1,4 +1,4 @@
-//! The three ways in which a team deploys.
+//! The ways in which a team deploys.
 
 use std::fmt;
 
@@ -18,6 +18,8 @@ pub enum Way {
     Pipeline,
     /// `cdkdctl watch` on a terminal
     Watch,
+    /// A deploy that an alarm undoes, and then `cdkdctl deploy` on a terminal
+    Alarm,
 }
 
 impl fmt::Display for Way {

@@ -1,8 +1,8 @@
-//! A fixed selection of edits, deployed in the three ways in turns. `cargo xtask explore edits` draws many more.
+//! A fixed selection of edits, deployed in three ways in turns. `cargo xtask explore edits` draws many more.
 
 use cdkd_edits::{History, Wanted, Way, play};
 
-/// The first commit of a history is deployed by a pipeline, so these begin on a terminal.
+/// The first commit of a history is deployed by a pipeline, so these begin with an alarm, and then on a terminal.
 const COMMITS: &[&str] = &[
     "new-code,add-route,rename-table,add-table@Dev,grant-write,retain-emptied-bucket@Dev",
     "new-layer@Dev,add-method@Dev,revoke-secret@Dev,move-table@Dev,rename-bucket@Dev",
@@ -19,7 +19,8 @@ const COMMITS: &[&str] = &[
 #[test]
 fn ordinary_edits_of_a_changing_app_go_live_and_lose_nothing() {
     let history = History::synthesize(Wanted::listed(COMMITS)).unwrap();
-    let report = play(&history, &[vec![Way::Pipeline, Way::Terminal, Way::Watch]], &|_| {}).remove(0);
+    let ways = [Way::Pipeline, Way::Alarm, Way::Watch];
+    let report = play(&history, &[ways.to_vec()], &|_| {}).remove(0);
     assert!(report.faults.is_empty(), "{}", report.faults.join("\n\n"));
     assert_eq!(report.deploys, COMMITS.len() + 1);
     assert!(report.refusals > 0, "the removal of a table is refused first");

@@ -1,0 +1,103 @@
+//! Lets an alarm undo the deploy of a commit, and checks that the services then have what they had before.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use cdkd_test_support::{ACCOUNT, Api, Json, Query, REGION};
+use serde_json::{Value, json};
+
+use crate::Result;
+use crate::account::{Account, MAPPING, Snapshot};
+use crate::checks::equal::differences;
+use crate::history::Commit;
+use crate::inventory::text;
+
+const NAME: &str = "bad-release";
+
+pub fn create(api: &Api) -> Result<()> {
+    let alarm = [
+        ("AlarmName", NAME),
+        ("Namespace", "app"),
+        ("MetricName", "errors"),
+        ("Statistic", "Sum"),
+        ("Period", "60"),
+        ("EvaluationPeriods", "1"),
+        ("Threshold", "0"),
+        ("ComparisonOperator", "GreaterThanThreshold"),
+    ];
+    api.query(Query::CloudWatch, "PutMetricAlarm", &alarm)?;
+    Ok(())
+}
+
+fn set(api: &Api, state: &str) -> Result<()> {
+    api.query(
+        Query::CloudWatch,
+        "SetAlarmState",
+        &[("AlarmName", NAME), ("StateValue", state), ("StateReason", "test")],
+    )?;
+    Ok(())
+}
+
+/// Whether the newest deploy has applied its stacks, and waits for its next look at the alarms.
+fn is_watching(api: &Api) -> Result<bool> {
+    let request = json!({ "stateMachineArn": api.machine_arn("cdkd-deploy"), "maxResults": 1 });
+    let newest = api.json(Json::StepFunctions, "ListExecutions", &request)?["executions"][0].take();
+    let request = json!({ "executionArn": newest["executionArn"], "reverseOrder": true, "maxResults": 1 });
+    let last = api.json(Json::StepFunctions, "GetExecutionHistory", &request)?;
+    Ok(last["events"][0]["type"] == "WaitStateEntered")
+}
+
+/// Deploys a commit, and sets the alarm off when all stacks are applied.
+pub fn deploy_and_undo(account: &Account, commit: &Commit, more: &[String]) -> Result<()> {
+    let arn = format!("arn:aws:cloudwatch:{REGION}:{ACCOUNT}:alarm:{NAME}");
+    let moves = if commit.mapping.is_empty() { "auto" } else { MAPPING };
+    let mut arguments = vec!["deploy", "--yes", "--moves", moves, "--rollback-trigger-alarm-arns", &arn];
+    arguments.extend(["--monitoring-time-minutes", "1"]);
+    arguments.extend(more.iter().map(String::as_str));
+    account.check_out(commit)?;
+    let deployed = std::thread::scope(|scope| -> Result<_> {
+        let deploy = scope.spawn(|| account.run(&arguments));
+        while !deploy.is_finished() && !is_watching(account.api())? {
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        set(account.api(), "ALARM")?;
+        Ok(deploy.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })?;
+    set(account.api(), "OK")?;
+    match deployed {
+        Err(output) if output.contains("the rollback has succeeded") => Ok(()),
+        Err(output) | Ok(output) => Err(format!("the alarm has not undone the deploy:\n{output}")),
+    }
+}
+
+/// Checks that every resource is as it was, and that a new one has a type which the commit retains.
+pub fn check(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
+    let (before, after) = (&before.inventory.resources, &after.inventory.resources);
+    let mut faults = Vec::new();
+    for (id, was) in before {
+        faults.extend(differences(&id.to_string(), after.get(id).unwrap_or(&Value::Null), was));
+    }
+    let retained = retained_types(&commit.assembly);
+    let left = after.keys().filter(|id| !before.contains_key(id) && !retained.contains(&id.r#type));
+    faults.extend(left.map(|id| format!("{id} is left")));
+    if faults.is_empty() { Ok(()) } else { Err(format!("after an alarm:\n{}", faults.join("\n"))) }
+}
+
+/// Returns the types of the resources that the templates below a folder retain.
+fn retained_types(folder: &Path) -> BTreeSet<String> {
+    let mut types = BTreeSet::new();
+    for path in folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if path.is_dir() {
+            types.extend(retained_types(&path));
+        } else if path.to_string_lossy().ends_with(".template.json") {
+            let template: Value =
+                serde_json::from_slice(&std::fs::read(path).unwrap_or_default()).unwrap_or_default();
+            let resources =
+                template["Resources"].as_object().into_iter().flat_map(|resources| resources.values());
+            let retained = resources.filter(|resource| resource["DeletionPolicy"] == "Retain");
+            types.extend(retained.map(|resource| text(&resource["Type"]).to_owned()));
+        }
+    }
+    types
+}
