@@ -641,8 +641,10 @@ impl<'a> PlannedStacks<'a> {
                 STACKS.iter().filter(|other| *other != name).any(|other| {
                     let has_it = before.stack(*other).exports.contains_key(export)
                         || checker.traces(*other).any(|it| it.exports.contains_key(export));
+                    // An empty stack that is not selected does not leave. It follows as it was deployed.
+                    let follows = self.run.intent.follows() && self.run.intent.unselected.contains(other);
                     has_it
-                        && self.planned.get(other).is_none_or(|it| {
+                        && self.planned.get(other).filter(|_| !follows).is_none_or(|it| {
                             it.exports.contains_key(export) || before.stack(*other).retired.contains(export)
                         })
                 })
