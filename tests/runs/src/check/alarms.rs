@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::view::View;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
+use crate::aws::cloud::Refusal;
 use crate::run::{Command, Run};
 
 impl Scene<'_> {
@@ -25,7 +26,9 @@ impl Scene<'_> {
         let members = self.checker.members(run);
         let was_at_rest =
             |stack: &StackName| self.checker.is_settled(*stack) && !self.before.stack(*stack).has_journal;
-        if !intent.options.rollback || !members.iter().all(was_at_rest) {
+        // A role without permissions can undo nothing.
+        let is_denied = self.changes.iter().any(|change| change.result == Err(Refusal::AccessDenied));
+        if !intent.options.rollback || is_denied || !members.iter().all(was_at_rest) {
             return Ok(());
         }
         self.check_cloud_is_as_before()?;
