@@ -97,6 +97,8 @@ fn retained_types(folder: &Path) -> BTreeSet<String> {
                 template["Resources"].as_object().into_iter().flat_map(|resources| resources.values());
             let retained = resources.filter(|resource| resource["DeletionPolicy"] == "Retain");
             types.extend(retained.map(|resource| text(&resource["Type"]).to_owned()));
+            // SAM retains the versions that it adds.
+            types.extend(template.get("Transform").map(|_| "AWS::Lambda::Version".to_owned()));
         }
     }
     types

@@ -1,11 +1,14 @@
 //! A team deploys one commit after the other to its account, follows hints, and has each deploy checked.
 
+use std::collections::BTreeSet;
+
 use crate::account::{Account, Snapshot};
 use crate::checks::data::{self, Markers};
 use crate::checks::equal::Description;
 use crate::checks::plan::Plan;
 use crate::checks::{equal, live, plan};
 use crate::history::Commit;
+use crate::inventory::Id;
 use crate::refusals::{Remedy, remedy};
 use crate::terminal::Terminal;
 use crate::ways::{Additions, Deployer};
@@ -18,6 +21,8 @@ pub struct Team {
     /// What the account had after the last command.
     deployed: Snapshot,
     markers: Markers,
+    /// The replacements that the rollback after an alarm has retained. The next deploy takes them into use or lets go of them.
+    leftovers: BTreeSet<Id>,
     /// What the commands for the current commit have printed.
     output: String,
     pub report: Report,
@@ -35,6 +40,7 @@ impl Team {
             account: if has_slow_iam { Account::start_with_slow_iam() } else { Account::start() }?,
             deployed: Snapshot::default(),
             markers: Markers::default(),
+            leftovers: BTreeSet::new(),
             output: String::new(),
             report: Report::default(),
         })
@@ -84,9 +90,13 @@ impl Team {
         // A running `watch` would deploy the commit by itself.
         self.deployer = Deployer::default();
         alarm::deploy_and_undo(&self.account, commit, arguments)?;
-        let after = self.account.snapshot()?;
+        let mut after = self.account.snapshot()?;
         let mut faults = Vec::from_iter(alarm::check(&self.deployed, &after, commit).err());
         faults.extend(live::check(self.account.api(), &after.names, Some(commit), earlier).err());
+        let is_leftover = |id: &Id, _: &mut _| {
+            !self.deployed.inventory.resources.contains_key(id) && after.names.address(id).is_none()
+        };
+        self.leftovers = after.inventory.resources.extract_if(.., is_leftover).map(|(id, _)| id).collect();
         self.deployed = after;
         Ok(faults)
     }
@@ -110,7 +120,7 @@ impl Team {
                 return Err("the deploy has failed again, although the hint was followed".to_owned());
             }
         }
-        let plan = Plan::of(&self.account.newest_plan()?);
+        let plan = Plan::of(&self.account.newest_plan()?).without_leftovers(&self.leftovers);
         let mut faults = Vec::new();
         if !was_refused && (must_be_refused || plan.losses().next().is_some()) {
             faults.push("nothing has stopped a deploy that loses data or an export in use".to_owned());
@@ -119,6 +129,12 @@ impl Team {
             faults.push("the terminal has offered moves, although nothing was renamed".to_owned());
         }
         let mut after = self.account.snapshot()?;
+        for left in
+            std::mem::take(&mut self.leftovers).into_iter().filter(|id| after.names.address(id).is_none())
+        {
+            after.inventory.resources.remove(&left);
+            self.account.ignored.insert(left);
+        }
         faults.extend(plan::check(&plan, &self.deployed, &after).err());
         faults.extend(self.markers.check(self.account.api(), &plan, &at_risk, commit, &after.names).err());
         for retained in plan.retained().filter_map(|address| self.deployed.names.at(address).ok()) {
@@ -139,7 +155,9 @@ impl Team {
 
     fn follow_hint(&mut self, commit: &Commit, may_lose_data: bool, additions: &mut Additions) -> Result<()> {
         let remedy = remedy(&self.output, commit, may_lose_data)?;
-        if self.account.snapshot()?.inventory != self.deployed.inventory {
+        let mut inventory = self.account.snapshot()?.inventory;
+        inventory.resources.retain(|id, _| !self.leftovers.contains(id));
+        if inventory != self.deployed.inventory {
             return Err("a refused deploy has changed resources".to_owned());
         }
         self.report.refusals += 1;

@@ -54,6 +54,15 @@ impl Plan {
         self.rows.iter().filter(move |(_, row)| stays(row)).map(|(address, _)| self.old_address(address))
     }
 
+    /// Leaves out the rows that only let go of these resources. Their addresses stand for other resources.
+    pub fn without_leftovers(mut self, leftovers: &BTreeSet<Id>) -> Self {
+        let is_leftover = |row: &Value| {
+            id_of(text(&row["type"]), text(&row["identifier"])).is_some_and(|id| leftovers.contains(&id))
+        };
+        self.rows.retain(|(_, row)| row["operation"] != "retain" || !is_leftover(row));
+        self
+    }
+
     fn old_address<'a>(&'a self, address: &'a str) -> &'a str {
         self.moves.iter().find(|(_, to)| *to == address).map_or(address, |(from, _)| from)
     }
