@@ -231,6 +231,12 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         records.index().await;
     }
     let revisions = session.invocation.state.revisions(&session.key);
+    // Only people read this mark, so it must not keep the stack from being unlocked.
+    if left == Some(UnfinishedState::RolledBack)
+        && let Err(error) = Box::pin(revisions.mark_undone(&session.run.name)).await
+    {
+        tracing::warn!(error = error.message(), "the history does not say that the run is undone");
+    }
     if down.gone {
         revisions.delete_all_but_history().await?;
         return records.delete().await;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{Before, EntryKey};
 use cdkd_core::revision::log::{self, Log, LoggedRun};
-use cdkd_core::run::documents::history::Entry;
+use cdkd_core::run::documents::history::{Entry, StoredEntry};
 use cdkd_core::run::documents::release::{Release, ReleasedStack};
 use cdkd_core::run::planning::going_back::target::{Deployer, LastDeploy, NamedStacks};
 use cdkd_core::state::Record;
@@ -33,7 +33,7 @@ pub enum Fate {
     Current,
     /// A later run has replaced it.
     Earlier,
-    /// The run has failed before the stack got it, or is still at work.
+    /// The run has failed before the stack got it, has been rolled back, or is still at work.
     Unpublished,
 }
 
@@ -112,7 +112,7 @@ impl Client {
         let read = async |(stack, key, next): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
             let place = key.place(stack, &storage.prefix);
             let Some(body) = self.listed_object(storage, &place).await? else { return Ok(None) };
-            let entry: Entry =
+            let StoredEntry { entry, is_undone, .. } =
                 format::read(&body).map_err(|why| why.into_error(&format!("`{place}`"), "delete it"))?;
             let (after, fate) = match next {
                 Some(next) => (Some(next.before.clone()), Fate::Earlier),
@@ -125,7 +125,7 @@ impl Client {
             let is_published = after.clone().filter(|it| *it != Before::New)
                 == entry.revision.clone().map(Before::Revision)
                 || after == Some(Before::Other);
-            let fate = if is_published { fate } else { Fate::Unpublished };
+            let fate = if is_published && !is_undone { fate } else { Fate::Unpublished };
             Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate }))
         };
         let items: Vec<_> = stream::iter(found).take(most).map(read).buffered(READS).try_collect().await?;

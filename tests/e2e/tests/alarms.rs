@@ -178,6 +178,8 @@ fn an_alarm_undoes_new_values_of_ssm_parameters_and_imports() {
     let mut names: Vec<&str> = names.filter(|name| name.starts_with("AlarmsValues")).collect();
     names.sort_by(|one, other| other.cmp(one));
     assert_eq!(names, before);
+    // The revision is the same, so only the entry tells that the run was undone.
+    run(api, &["history", "AlarmsValues"]).shows("not finished");
 
     world.deploy(app());
     assert!(world.held("AlarmsValues") == "two|two" && ids().iter().all(|id| !before.contains(id)));

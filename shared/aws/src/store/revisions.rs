@@ -209,6 +209,15 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &place, format::write(entry), Condition::Always).await.map(drop)
     }
 
+    /// Notes in the last entry, if it is that of this run, that the run has rolled the stack back.
+    pub async fn mark_undone(self, run: &str) -> Result<()> {
+        let Some(key) = self.history().await?.entries.pop().filter(|key| key.run == run) else {
+            return Ok(());
+        };
+        let entry = self.read_entry(&key).await?;
+        self.write_entry(&key, &StoredEntry { is_undone: true, ..entry }).await
+    }
+
     /// Notes that the last deploy has failed.
     pub async fn mark_failure(self) -> Result<()> {
         let marker = history::failure_marker(self.key, self.prefix);

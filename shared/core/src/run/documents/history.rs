@@ -75,6 +75,9 @@ pub struct StoredEntry {
     /// What is to become of the resources that leave the stack, by their identities.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, Removal>,
+    /// Whether the run has rolled the stack back itself, after a failure or an alarm.
+    #[serde(default, rename = "isUndone", skip_serializing_if = "std::ops::Not::not")]
+    pub is_undone: bool,
     /// If the stack leaves, the alarms and the expiry with which it comes back. No revision has them.
     #[serde(default, rename = "rollbackTriggers", skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
@@ -193,6 +196,7 @@ impl StoredEntry {
             entry,
             found: release_of(record),
             removed: plan.steps().filter_map(removal).collect(),
+            is_undone: false,
             rollback_triggers: settings.rollback_triggers,
             expires_at: settings.expires_at,
         };
