@@ -104,6 +104,8 @@ pub struct TypeFacts {
     /// Whether AWS releases a resource only some time after the delete of what has used it, such as a function with its network
     /// interfaces (rule P27).
     pub is_released_late: bool,
+    /// Whether a deploy can watch it as a rollback trigger.
+    pub is_alarm: bool,
 
     // These facts say how cdkd names a resource.
     /// Where the rule for a generated name comes from.
@@ -283,6 +285,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     is_attachment: false,
     embedded: None,
     is_released_late: false,
+    is_alarm: false,
     naming: Naming::BySchema,
     name_suffix: None,
     named_otherwise_by: &[],

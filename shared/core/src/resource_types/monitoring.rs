@@ -13,12 +13,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CloudWatch::Alarm",
         naming: Naming::AnyCase("AlarmName", 255),
+        is_alarm: true,
         only_stores_names: true,
         ..ORDINARY
     },
     TypeFacts {
         name: "AWS::CloudWatch::CompositeAlarm",
         naming: Naming::AnyCase("AlarmName", 255),
+        is_alarm: true,
         ..ORDINARY
     },
     TypeFacts {

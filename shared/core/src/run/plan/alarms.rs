@@ -3,6 +3,7 @@
 use super::{RunPlan, StackPlan};
 use crate::input::triggers::RollbackTriggers;
 use crate::plan::{Operation, Step, is_deleted_first, kept_by_aws};
+use crate::resource_types::facts;
 use crate::schema;
 
 /// Whether a step may delete its resource before the alarms are watched, to make room for the replacement. No type with data
@@ -42,10 +43,8 @@ impl RunPlan<'_> {
 
 /// Returns a warning if a step deletes an alarm that the stacks go on watching.
 fn lost_trigger(step: &Step, triggers: &RollbackTriggers) -> Option<String> {
-    let is_alarm =
-        ["AWS::CloudWatch::Alarm", "AWS::CloudWatch::CompositeAlarm"].contains(&step.type_name.as_str());
     let is_deleted = matches!(step.operation, Operation::Delete | Operation::Replace) && !step.retains();
-    let name = step.identifier.as_ref().filter(|_| is_alarm && is_deleted)?;
+    let name = step.identifier.as_ref().filter(|_| facts(&step.type_name).is_alarm && is_deleted)?;
     triggers.alarm_arns.iter().any(|arn| arn.ends_with(&format!(":alarm:{name}"))).then(|| {
         format!(
             "the deploy deletes the alarm `{name}`, which the stacks watch; the next one has to name others with `--rollback-trigger-alarm-arns`"
