@@ -154,9 +154,12 @@ impl Player<'_> {
         if runs.len() > 1 {
             // The other run may have begun the move that brings a stack into this one.
             for Run { intent, outcomes, .. } in &mut runs {
-                intent.former.extend(
-                    intent.absent.iter().filter(|it| outcomes.get(it).is_some_and(|it| it == "destroyed")),
-                );
+                // A stack that is pruned stays for a retired export.
+                let may_stay = intent.prunes && intent.options.on_export_removal == OnExportRemoval::Retire;
+                let has_left = |outcome: &String| outcome == "destroyed" || may_stay && outcome == "deployed";
+                intent
+                    .former
+                    .extend(intent.absent.iter().filter(|it| outcomes.get(it).is_some_and(has_left)));
             }
         }
         let reason = self.check(&runs).await?;
