@@ -158,7 +158,7 @@ impl Deploy {
 
 /// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
 ///
-/// Only an earlier installation rolls back in a run of its own. Today's does so within the deploy, and says how that has ended.
+/// Only an earlier installation rolls back in a run of its own. Otherwise the hint says already how the rollback has ended.
 async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> Error {
     let Some(execution) = error.details.get("rollback").and_then(|it| it.as_str()) else { return error };
     if error.hint.as_ref().is_some_and(|hint| hint.starts_with("the rollback has")) {
