@@ -54,11 +54,11 @@ impl Error {
         // A stack that an alarm has rolled back has no failure of its own.
         let is_undone =
             |error: &Cause| error.code == "AlarmTriggered" && !error.details.contains_key("rollback");
-        let has_undone = stacks.iter().any(|it| it.error.as_ref().is_some_and(is_undone));
         let errors: Vec<_> = errors.filter(|(_, error)| !is_undone(error)).collect();
         let is_other = |(key, error): &&(RecordKey, &Cause)| {
             let is_of_stack = self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
-            (errors.len() > 1 || has_undone) && !(is_of_stack && self.message.contains(&error.message))
+            (errors.len() > 1 || self.code == "AlarmTriggered")
+                && !(is_of_stack && self.message.contains(&error.message))
         };
         let lines = errors.iter().filter(is_other).flat_map(|(key, error)| {
             let head = format!("{key} has failed too. {}: {}", error.code, error.message);
