@@ -107,9 +107,10 @@ impl Scene<'_> {
     fn is_refused(&self, run: &Run) -> bool {
         let has_changed =
             |outcome: &String| ["deployed", "deletesPending", "destroyed"].contains(&outcome.as_str());
-        let is_undone =
-            |code: &str| code == "AlarmTriggered" && run.outcomes.values().any(|it| it == "rolledBack");
-        run.failure.as_ref().is_some_and(|it| !OF_AWS.contains(&it.code.as_str()) && !is_undone(&it.code))
+        // The alarm of the simulation goes off only after the plan is judged.
+        run.failure
+            .as_ref()
+            .is_some_and(|it| !OF_AWS.contains(&it.code.as_str()) && it.code != "AlarmTriggered")
             && !run.outcomes.values().any(has_changed)
             && self.changes.iter().all(|change| change.actor.recovers)
     }
