@@ -641,8 +641,7 @@ impl<'a> PlannedStacks<'a> {
                 STACKS.iter().filter(|other| *other != name).any(|other| {
                     let has_it = before.stack(*other).exports.contains_key(export)
                         || checker.traces(*other).any(|it| it.exports.contains_key(export));
-                    // An empty stack that is not selected does not leave. It follows as it was deployed.
-                    let follows = self.run.intent.follows() && self.run.intent.unselected.contains(other);
+                    let follows = self.follows_instead_of_leaving(*other);
                     has_it
                         && self.planned.get(other).filter(|_| !follows).is_none_or(|it| {
                             it.exports.contains_key(export) || before.stack(*other).retired.contains(export)
@@ -650,6 +649,14 @@ impl<'a> PlannedStacks<'a> {
                 })
             },
         )
+    }
+
+    /// Whether a stack without resources in the app follows as it was deployed, because it is not selected or not the app's own.
+    fn follows_instead_of_leaving(&self, stack: StackName) -> bool {
+        let intent = &self.run.intent;
+        let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());
+        let is_foreign = intent.absent.contains(&stack) && self.scene.before.stack(stack).app.as_ref() != app;
+        intent.follows() && (is_foreign || intent.unselected.contains(&stack))
     }
 
     /// Whether a new queue is to get a name that another one has.
