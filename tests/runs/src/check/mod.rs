@@ -137,6 +137,8 @@ pub struct Checker {
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that a stack has had when it was rolled back.
     rolled_back: BTreeSet<u64>,
+    /// The serials of the resources that a deploy has created which has not come to its end.
+    unreleased: BTreeSet<u64>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
@@ -336,6 +338,9 @@ impl Checker {
             if let Ok(serial) = change.result {
                 self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
                 self.former_owners.insert(serial, change.actor.stack.chars().take(1).collect());
+                if runs.iter().any(|run| !run.has_succeeded()) {
+                    self.unreleased.insert(serial);
+                }
             }
         }
         self.may_stay.extend(&account.cloud.borrow().retained);
@@ -371,6 +376,11 @@ impl Checker {
                 let is_free = owners.is_empty() || is_unlisted && self.view.resources.contains_key(id);
                 if may_return && is_free && was_own {
                     owners.extend(&intent.stacks);
+                }
+                // A deploy also takes back what a failed one has created, and a later one has let go of.
+                if self.unreleased.contains(&resource.serial) && owners.is_empty() && was_own {
+                    let has_it = |stack: &&StackName| after.stack(**stack).ids.values().any(|it| it == id);
+                    owners.extend(intent.stacks.iter().filter(has_it));
                 }
                 if intent.is_rollback() && !owners.is_disjoint(&members) {
                     self.rolled_back.insert(resource.serial);
