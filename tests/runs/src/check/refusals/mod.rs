@@ -651,12 +651,22 @@ impl<'a> PlannedStacks<'a> {
         )
     }
 
-    /// Whether a stack without resources in the app follows as it was deployed, because it is not selected or not the app's own.
+    /// Whether a stack without resources in the app follows as it was deployed, because it is not selected or not the app's own, or
+    /// because it is not pruned and no new stack has one of its logical ids (`docs/leaving.md`).
     fn follows_instead_of_leaving(&self, stack: StackName) -> bool {
         let intent = &self.run.intent;
         let app = intent.settings.as_ref().and_then(|settings| settings.app.as_ref());
         let is_foreign = intent.absent.contains(&stack) && self.scene.before.stack(stack).app.as_ref() != app;
-        intent.follows() && (is_foreign || intent.unselected.contains(&stack))
+        let is_like = |old: &Stack, new: &Stack| {
+            old.resources
+                .iter()
+                .any(|(slot, it)| new.resources.get(slot).is_some_and(|new| new.kind == it.kind))
+        };
+        let mut new = self.planned.iter().filter(|(name, _)| !self.scene.before.stack(**name).has_record);
+        let is_renamed =
+            self.scene.checker.published(stack).is_some_and(|old| new.any(|(_, new)| is_like(old, new)));
+        let stays = intent.unfinished.contains(&stack) && !intent.prunes && !is_renamed;
+        intent.follows() && (is_foreign || stays || intent.unselected.contains(&stack))
     }
 
     /// Whether a new queue is to get a name that another one has.
