@@ -16,6 +16,7 @@ use cdkd_core::run::reports::progress::Progress;
 use cdkd_core::run::reports::result::{OutputView, ResultView, view};
 use cdkd_core::run::steps::apply::{DoneStep, Work};
 use cdkd_core::run::steps::finish::StackResult;
+use cdkd_core::run::steps::prepare::Prepared;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -152,7 +153,7 @@ pub async fn follow_with(
             }
             // Without the right to read the progress, the run is followed all the same.
             let found = progress(client, &folder, &mut work).await.unwrap_or_default();
-            if let Some(note) = work.note.take() {
+            for note in work.notes.drain(..) {
                 terminal.note(&note);
             }
             for (stack, progress) in found {
@@ -247,12 +248,27 @@ pub async fn stacks_of_run(client: &Client, folder: &str) -> Result<Option<Vec<S
     Ok(config_of_run(client, folder).await?.as_ref().and_then(stacks_in))
 }
 
+/// Returns the alarms that a run watches, if it does.
+fn watched_alarms(config: &Value) -> Option<RollbackTriggers> {
+    if config["run"]["dryRun"] == true {
+        return None;
+    }
+    RollbackTriggers::deserialize(&config["task"]["deploy"]["review"]["triggers"]).ok()
+}
+
 /// Says why a deploy will go on after its last step, if it watches alarms.
 fn note_on_alarms(config: &Value) -> Option<String> {
-    let triggers = RollbackTriggers::deserialize(&config["task"]["deploy"]["review"]["triggers"]).ok()?;
-    let time = span(i64::from(triggers.monitoring_time_minutes) * 60);
-    let is_watched = triggers.monitoring_time_minutes > 0 && config["run"]["dryRun"] != true;
-    is_watched.then(|| format!("after its changes, the deploy watches its alarms for {time}"))
+    let minutes = watched_alarms(config)?.monitoring_time_minutes;
+    let time = span(i64::from(minutes) * 60);
+    (minutes > 0).then(|| format!("after its changes, the deploy watches its alarms for {time}"))
+}
+
+/// Returns the warnings that a run has written down before its first change, once it has. They name what an alarm cannot undo.
+async fn warnings_of_plan(client: &Client, folder: &str) -> Result<Option<Vec<String>>> {
+    let Some(document) = client.document(&format!("{folder}/prepared.json")).await? else { return Ok(None) };
+    let stacks = serde_json::from_slice::<Prepared>(&document).map(|prepared| prepared.stacks);
+    let warnings = stacks.unwrap_or_default().into_values().flat_map(|stack| stack.warnings);
+    Ok(Some(warnings.map(|warning| format!("warning: {warning}")).collect()))
 }
 
 /// Returns a line for each step of a run that has ended. Of a stopped run, only its progress may have them.
@@ -279,16 +295,21 @@ pub async fn steps_of_ended(
 async fn progress(
     client: &Client,
     folder: &str,
-    RunView { stacks, constructs: names, note, .. }: &mut RunView,
+    RunView { stacks, constructs: names, notes, awaits_warnings, .. }: &mut RunView,
 ) -> Result<Vec<(String, Progress)>> {
     if stacks.is_none() {
         let config = config_of_run(client, folder).await?;
-        *note = config.as_ref().and_then(note_on_alarms);
+        notes.extend(config.as_ref().and_then(note_on_alarms));
+        *awaits_warnings = config.as_ref().and_then(watched_alarms).is_some();
         let run = config.as_ref().and_then(stacks_in);
         if run.is_some() {
             names.stacks.extend(constructs(client, folder).await.stacks);
         }
         *stacks = run.map(|run| run.iter().map(|it| format!("{}/{}", it.stack, it.region)).collect());
+    }
+    if *awaits_warnings && let Some(warnings) = warnings_of_plan(client, folder).await? {
+        notes.extend(warnings);
+        *awaits_warnings = false;
     }
     let mut found = Vec::new();
     for stack in stacks.iter().flatten() {
@@ -304,7 +325,9 @@ struct RunView {
     /// The folders of the stacks, once they are known.
     stacks: Option<Vec<String>>,
     /// What has yet to be said about the run as a whole.
-    note: Option<String>,
+    notes: Vec<String>,
+    /// Whether the run watches alarms, and has not said yet what they cannot undo.
+    awaits_warnings: bool,
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
     constructs: Constructs,
