@@ -128,6 +128,10 @@ impl Rollback {
     }
 
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
+        Box::pin(self.go_back(output, terminal)).await.map_err(with_other_releases)
+    }
+
+    async fn go_back(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let mut request = Request::new(connect(output, terminal).await?, self.input()?);
         if request.input.app_name.is_none() && self.stacks.is_empty() && is_app(Path::new(".")) {
             request.input.rollback_to = Some(self.release_of_app(&request.client, output, terminal).await?);
@@ -157,4 +161,14 @@ impl Rollback {
         terminal.print(&show::result(&ended, output.json, terminal));
         Ok(())
     }
+}
+
+/// Says how to go on if the stacks of a release do not fit together, as after a deploy of which only some stacks have succeeded.
+fn with_other_releases(error: Error) -> Error {
+    if error.is(Code::OutputNotFound) || error.is(Code::ExportNotFound) {
+        return error.hint(
+            "a deploy may have left that release half done: find an earlier one with `cdkdctl history`, and name it with `--to RUN`",
+        );
+    }
+    error
 }
