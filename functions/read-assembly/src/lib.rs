@@ -214,6 +214,9 @@ async fn lay_out(
     };
     let templates;
     (task.stacks, templates) = sources.configs(run, &selection.stacks);
+    if input.keep_owners && !run.dry_run && approved.is_none() {
+        owners::check_apps_stay(&task.stacks, &records)?;
+    }
     let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
     if rules.concern(&keys) {
         task.guards.rules = rules.clone();

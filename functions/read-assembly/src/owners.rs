@@ -8,6 +8,7 @@ use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Recorded;
+use cdkd_core::run::documents::config::StackConfig;
 use cdkd_core::state::Record;
 use cdkd_core::template::Resources as _;
 use cdkd_core::{Code, Error, Result};
@@ -61,6 +62,27 @@ pub(crate) async fn stacks_of_cloudformation(
         Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
     });
     Ok(errors.collect())
+}
+
+/// Refuses to take stacks from the apps that own them. The records have been read anyway, so the caller needs no plan to find out.
+pub(crate) fn check_apps_stay(stacks: &[StackConfig], records: &Records) -> Result<()> {
+    let mut taken = Vec::new();
+    for (key, record) in records {
+        let Some(owner) = record.as_ref().and_then(Record::deploy).and_then(|deploy| deploy.app) else {
+            continue;
+        };
+        let Some(stack) = stacks.iter().find(|stack| stack.key() == *key) else { continue };
+        if stack.app.as_ref().is_none_or(|app| app.name != owner.name) {
+            taken.push(key.stack.to_string());
+        }
+    }
+    if taken.is_empty() {
+        return Ok(());
+    }
+    let message =
+        format!("the deploy needs an approval, because it changes the owner of {}", taken.join(", "));
+    Err(Error::new(Code::ApprovalRequired, message)
+        .hint("read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`"))
 }
 
 /// Refuses existing resources that belong to another stack, of cdkd or of CloudFormation.

@@ -1,4 +1,4 @@
-//! Reads the log of releases, the histories of stacks and their owners from the state bucket.
+//! Reads the log of releases and the histories of stacks from the state bucket.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,6 @@ use cdkd_core::revision::log::{self, Log, LoggedRun};
 use cdkd_core::run::documents::history::{Entry, StoredEntry};
 use cdkd_core::run::documents::release::{Release, ReleasedStack};
 use cdkd_core::run::planning::going_back::target::{Deployer, LastDeploy, NamedStacks};
-use cdkd_core::state::Record;
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -62,21 +61,6 @@ impl Client {
         let log = self.log(storage).await?;
         let (run, _) = log.find(release)?;
         Ok(self.release(storage, run).await?.chosen().map(ReleasedStack::key).collect())
-    }
-
-    /// Returns the names of the apps that own these stacks. Those that are not deployed, or belong to no app, are left out.
-    ///
-    /// # Errors
-    /// Fails if the installation or a record cannot be read.
-    pub async fn owners(&self, stacks: &[RecordKey]) -> Result<Vec<String>> {
-        let storage = &self.state_storage().await?;
-        let owner = async |key: &RecordKey| {
-            let body = self.object_of(&storage.s3, &storage.bucket, &key.state(&storage.prefix)).await?;
-            let record = body.map(|body| Record::parse(&body, key)).transpose()?;
-            Result::Ok(record.and_then(|record| record.deploy()?.app).map(|app| app.name))
-        };
-        let owners: Vec<_> = stream::iter(stacks).map(owner).buffered(READS).try_collect().await?;
-        Ok(owners.into_iter().flatten().collect())
     }
 
     async fn log(&self, storage: &StateStorage) -> Result<Log> {

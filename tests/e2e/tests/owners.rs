@@ -78,6 +78,8 @@ fn a_change_of_the_owner_needs_an_approval_and_ends_the_expiry() {
     run(api, &deploy).refuses("it changes the owner of OwnedShared");
     let guarded = json!({ "appName": "shared-prod", "options": { "requireApproval": "broadening" } });
     world.deploy_with(plain("OwnedShared", "x"), guarded).refused("ApprovalRequired");
+    let keeping = json!({ "appName": "shared-prod", "keepOwners": true });
+    world.deploy_with(plain("OwnedShared", "x"), keeping).refused("ApprovalRequired");
     assert_eq!(owner(&world, "OwnedShared"), "shared-pr");
 
     run(api, &[&deploy[..], &["--yes"]].concat()).shows("OwnedShared");

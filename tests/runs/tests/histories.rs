@@ -25,7 +25,7 @@ const INPUTS: [(&str, Form); 7] = [
 ];
 
 /// The fields that no history has to have, by the reason.
-const HARMLESS: [(&str, &[&str]); 4] = [
+const HARMLESS: [(&str, &[&str]); 5] = [
     (
         "it makes a run change nothing",
         &["deploy options.dryRun", "destroy dryRun", "scrub dryRun", "collect-garbage dryRun"],
@@ -38,6 +38,7 @@ const HARMLESS: [(&str, &[&str]); 4] = [
         "it only makes a plan assume less, or a collection delete less",
         &["deploy pendingOutputs", "collect-garbage keep"],
     ),
+    ("it only refuses a run before any stack is locked", &["deploy keepOwners"]),
     ("it only selects among regions", &["drift region", "scrub region", "rebuild-index region"]),
 ];
 

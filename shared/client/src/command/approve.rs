@@ -112,13 +112,16 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
     }
-    let plans_first =
-        plans_first || approver.is_undecided() && Box::pin(request.upload_and_check_owners(terminal)).await?;
     let mut refusal = None;
     if !plans_first {
-        let ended = request.deploy(terminal).await?;
+        let ended = if approver.is_undecided() {
+            request.deploy_keeping_owners(terminal).await?
+        } else {
+            request.deploy(terminal).await?
+        };
+        let changes_owner = ended.error.as_ref().is_some_and(|error| error.is(Code::ApprovalRequired));
         refusal = ended.error.clone().filter(saved_plans::is_demanded_by);
-        if refusal.is_none() {
+        if refusal.is_none() && !changes_owner {
             return Ok(ended);
         }
     }

@@ -7,13 +7,11 @@ use cdkd_core::Code;
 use cdkd_core::assembly;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
-use cdkd_core::assembly::select::find_stacks;
-use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::input::triggers::RollbackTriggers;
-use cdkd_core::name::RecordKey;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -363,45 +361,6 @@ impl Request {
         Ok(app.accounts(zip, &request))
     }
 
-    /// Uploads the app, and meanwhile finds out whether the deploy takes a stack from the app that owns it.
-    pub async fn upload_and_check_owners(&mut self, terminal: &Terminal) -> Result<bool> {
-        let stacks = self.chosen_stacks();
-        let upload = self.upload.take();
-        let sent = async {
-            let Some(upload) = &upload else { return Ok(None) };
-            upload.send(&self.client, self.input.options.dry_run, terminal).await.map(Some)
-        };
-        let owners =
-            async { if stacks.is_empty() { Ok(Vec::new()) } else { self.client.owners(&stacks).await } };
-        let (address, owners) = futures::join!(Box::pin(sent), Box::pin(owners));
-        if let Some(address) = address? {
-            self.input.assembly = Some(address);
-        }
-        // A caller that cannot read the records may still deploy, and the run says what is wrong with one.
-        Ok(owners.unwrap_or_default().into_iter().any(|owner| Some(owner) != self.input.app_name))
-    }
-
-    /// Returns the stacks of the app that the input selects by itself.
-    fn chosen_stacks(&self) -> Vec<RecordKey> {
-        let Some(assembly) = self.app.as_ref().and_then(|app| app.all_stacks().ok()) else {
-            return Vec::new();
-        };
-        let patterns = &self.input.stacks;
-        let named: Vec<usize> = patterns.iter().flat_map(|pattern| find_stacks(&assembly, pattern)).collect();
-        let default_region = self.input.region.as_deref().unwrap_or(self.client.region.as_str());
-        let mut keys = Vec::new();
-        for (_, stack) in assembly
-            .stacks
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| patterns.is_empty() || named.contains(index))
-        {
-            let region = stack.artifact.environment.region.as_deref().unwrap_or(default_region);
-            keys.extend(RecordKey::parse(&stack.artifact.name, region));
-        }
-        keys
-    }
-
     pub const fn has_other_accounts(&self) -> bool {
         self.installations.is_some()
     }
@@ -456,6 +415,21 @@ impl Request {
         }
         Box::pin(self.upload(terminal)).await?;
         follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.input)).await?, terminal).await
+    }
+
+    /// Deploys the stacks of one account, unless that would take one of them from the app that owns it.
+    pub async fn deploy_keeping_owners(&mut self, terminal: &Terminal) -> Result<Ended> {
+        Box::pin(self.upload(terminal)).await?;
+        let input = DeployRequest { start: self.input.clone(), keep_owners: true };
+        let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
+        let mut ended = follow(&self.client, &execution, terminal).await?;
+        // An earlier installation warns of the field, which the user has not written.
+        let is_about_field = |warning: &str| warning.contains("unknown field `keepOwners`");
+        ended.view.warnings.retain(|warning| !is_about_field(warning));
+        if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
+            warnings.retain(|warning| !warning.as_str().is_some_and(is_about_field));
+        }
+        Ok(ended)
     }
 }
 

@@ -11,7 +11,9 @@ use serde_json::{Map, Value};
 
 use super::selection::Selection;
 use crate::error::{Code, Error, Result};
-use crate::input::execution::{Adoption, StartDeploy, StartDestroy, StartDrift, StartScrub, read};
+use crate::input::execution::{
+    Adoption, DeployRequest, StartDeploy, StartDestroy, StartDrift, StartScrub, read,
+};
 use crate::input::expiry::Expiry;
 use crate::input::moves::MoveResources;
 use crate::input::options::{LONGEST_WAIT, Options};
@@ -38,6 +40,8 @@ pub struct DeployInput {
     /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
     pub forget: Vec<LogicalId>,
     pub moves: MoveResources,
+    /// Whether the deploy is refused if it would take a stack from the app that owns it.
+    pub keep_owners: bool,
     pub claims: Claims,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
@@ -180,7 +184,7 @@ impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
-        let (given, warnings) = read::<StartDeploy>(input, form)?;
+        let (DeployRequest { start: given, keep_owners }, warnings) = read(input, form)?;
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;
@@ -213,6 +217,7 @@ impl DeployInput {
             },
             forget: logical_ids(form, "forget", &given.forget)?,
             moves: given.move_resources.clone().unwrap_or_default(),
+            keep_owners,
             claims: Claims::of(input),
             given,
             warnings,

@@ -98,6 +98,17 @@ pub struct StartDeploy {
     pub started_by: String,
 }
 
+/// The input of `cdkd-deploy` with the fields that [`StartDeploy`] cannot get, because programs list all of its fields.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DeployRequest {
+    #[serde(flatten)]
+    pub start: StartDeploy,
+    /// Whether the deploy is refused if it would take a stack from the app that owns it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_owners: bool,
+}
+
 /// What a deploy takes over.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]

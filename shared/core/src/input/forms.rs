@@ -1,7 +1,7 @@
 //! The fields of all inputs that people write. `docs/executions.md` and `docs/contracts.md` say what they mean.
 
 use super::Form;
-use super::execution::{StartDeploy, StartDestroy, StartDrift, StartScrub};
+use super::execution::{DeployRequest, StartDestroy, StartDrift, StartScrub};
 use super::fields::{Field, named, of};
 
 /// Describes the input of an operation that may change something.
@@ -9,7 +9,7 @@ const fn form(name: &'static str, fields: fn() -> Vec<Field>) -> Form {
     Form { name, fields, only_reads: false }
 }
 
-pub const DEPLOY: Form = form("the input of `cdkd-deploy`", of::<StartDeploy>);
+pub const DEPLOY: Form = form("the input of `cdkd-deploy`", of::<DeployRequest>);
 
 pub const DESTROY: Form = form("the input of `cdkd-destroy`", of::<StartDestroy>);
 
