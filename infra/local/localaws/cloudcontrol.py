@@ -469,6 +469,7 @@ def update(data: dict[str, Any]) -> dict[str, Any]:
             old["Code"] = {}  # The code is write-only, so a handler cannot know that it is the same.
         resource_types.keep_hidden_values(schema, old, desired)
         echoes.check_update(schema.type_name, old, desired)
+        resource_types.refuse_index_changes(schema.type_name, old, desired)
         attributes = _update_with_provisioner(schema, record, old, desired)
         record = {**record, "DesiredState": desired, "Attributes": {**record["Attributes"], **attributes}}
         if schema.type_name == "AWS::Route53::RecordSet":  # Its type is a part of its identifier.

@@ -240,6 +240,15 @@ def _all_subscriptions() -> Iterable[Parts]:
 
 # -- DynamoDB, SSM, Logs -----------------------------------------------------
 
+def _index(index: Model, billing: str) -> Model:
+    throughput = index.get("ProvisionedThroughput") or {}
+    return _without_unset({
+        "IndexName": index["IndexName"], "KeySchema": index["KeySchema"], "Projection": index.get("Projection"),
+        "ProvisionedThroughput": {name: int(throughput[name]) for name in ("ReadCapacityUnits", "WriteCapacityUnits")
+                                  if name in throughput} if billing == "PROVISIONED" else None,
+    })
+
+
 def _table(parts: Parts) -> Model | None:
     from ministack.services import dynamodb
 
@@ -256,6 +265,7 @@ def _table(parts: Parts) -> Model | None:
         "AttributeDefinitions": table["AttributeDefinitions"], "BillingMode": billing,
         "ProvisionedThroughput": {name: int(throughput[name]) for name in ("ReadCapacityUnits", "WriteCapacityUnits")
                                   if name in throughput} if billing == "PROVISIONED" else None,
+        "GlobalSecondaryIndexes": [_index(index, billing) for index in table.get("GlobalSecondaryIndexes") or []],
         "DeletionProtectionEnabled": bool(table.get("DeletionProtectionEnabled")),
         "StreamSpecification": {"StreamViewType": stream["StreamViewType"]} if streaming else None,
         "StreamArn": table.get("LatestStreamArn") if streaming else None,

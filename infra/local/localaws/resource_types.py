@@ -138,6 +138,23 @@ def needs_replacement(type_name: str, patched: Model) -> bool:
     return type_name in ("AWS::DynamoDB::Table", "AWS::Events::Rule")
 
 
+def refuse_index_changes(type_name: str, old: Model, desired: Model) -> None:
+    """Refuses an update of a table that creates or deletes several indexes, or defines attributes that no key uses.
+
+    Sources: cloudformation-coverage-roadmap issue 229, and Amazon DynamoDB API Reference, "UpdateTable".
+    """
+    if type_name not in ("AWS::DynamoDB::Table", "AWS::DynamoDB::GlobalTable"):
+        return
+    before, after = ({index["IndexName"] for index in model.get("GlobalSecondaryIndexes", [])} for model in (old, desired))
+    if len(before ^ after) > 1:
+        raise Refused("InvalidRequest", "Cannot perform more than one GSI creation or deletion in a single update")
+    keyed = [desired, *desired.get("GlobalSecondaryIndexes", []), *desired.get("LocalSecondaryIndexes", [])]
+    used = {key["AttributeName"] for each in keyed for key in each["KeySchema"]}
+    if before != after and used != {each["AttributeName"] for each in desired.get("AttributeDefinitions", [])}:
+        raise Refused("InvalidRequest", "Number of attributes in KeySchema does not exactly match number of attributes "
+                      "defined in AttributeDefinitions")
+
+
 def returned_value(value: Any) -> Any:
     """Returns a value as AWS returns it, if that is another form than the one that it was given.
 
