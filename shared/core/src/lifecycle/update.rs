@@ -3,11 +3,12 @@
 use serde_json::Value;
 
 use super::create::superseded;
-use super::engine::{Engine, put};
+use super::engine::{Engine, finish, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
 use crate::protocol::call::{End, Request};
 use crate::provider::{Fault, ProviderKind, custom};
+use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
 use crate::state::{Change, ResourceState};
@@ -17,9 +18,7 @@ use crate::{plan, schema};
 impl Target<'_> {
     /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
-        let mut before = self.before(state);
-        schema::coerce(&self.schema, &mut before);
-        let mut patch = plan::patch(&self.schema, &before, &self.desired);
+        let mut patch = plan::patch(&self.schema, &self.before(state), &self.desired);
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
             let name = schema::patched(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {
@@ -53,8 +52,36 @@ impl Engine<'_> {
         } else if let Some(shared) = self.shared(target, state) {
             Box::pin(self.write_whole(target, state, &shared, Vec::new())).await
         } else {
-            Box::pin(self.send_patch(target, state)).await
+            Box::pin(self.send_patches(target, state)).await
         }
+    }
+
+    /// Sends one patch, or several if AWS makes only some of the changes at once. Each goes on record, so that a rollback or the next
+    /// run goes on from there.
+    async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        let mut state = state.clone();
+        while let Some(next) = self.intermediate_target(target, &state).await? {
+            finish!(self.send_patch(&next, &state).await?);
+            state = self.resource(target.logical_id).unwrap_or(state);
+        }
+        self.send_patch(target, &state).await
+    }
+
+    async fn intermediate_target<'a>(
+        &self,
+        target: &Target<'a>,
+        state: &ResourceState,
+    ) -> Result<Option<Target<'a>>> {
+        let Some(way) = facts(target.type_name()).intermediate_state else { return Ok(None) };
+        if !schema::changed(&target.before(state), &target.desired).iter().any(|name| name == way.property) {
+            return Ok(None);
+        }
+        // A failed update may have changed more than the record says.
+        let Some(live) = self.live_model(state, &self.identifier(state)).await? else { return Ok(None) };
+        let Some(body) = (way.next)(&live, state.properties(), &target.body) else { return Ok(None) };
+        let next = Target { desired: target.placeholders.stored(&body), body, ..target.clone() };
+        // If AWS does not show the last update yet, the same one would follow again and again.
+        Ok((!next.patch(state).is_empty()).then_some(next))
     }
 
     fn patch_request(

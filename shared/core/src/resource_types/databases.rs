@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::indexes::ONE_INDEX_AT_A_TIME;
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
 use crate::resource_types::Service;
 
@@ -11,6 +12,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         same_as: Some("AWS::DynamoDB::Table"),
         naming: Naming::AnyCase("TableName", 255),
         replaced_because: Some(changed_key),
+        intermediate_state: Some(ONE_INDEX_AT_A_TIME),
         ..ORDINARY
     },
     TypeFacts {
@@ -22,6 +24,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         usable_early_by: Some(&["AWS::Lambda::Function"]),
         changed_by_aws: &["ProvisionedThroughput"],
         replaced_because: Some(changed_key),
+        intermediate_state: Some(ONE_INDEX_AT_A_TIME),
         ..ORDINARY
     },
     TypeFacts {

@@ -26,6 +26,7 @@ mod ec2;
 mod echoes;
 mod grants;
 mod iam;
+mod indexes;
 mod lambda;
 mod load_balancing;
 mod management;
@@ -56,8 +57,8 @@ pub use parts::is_deleted_with;
 pub use snapshots::{Snapshot, snapshot};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
-    ListedItem, ListedResources, Naming, Properties, Service, ServiceDelete, Suffix, ToleratedRefusal,
-    ToolId, UnrecordedArn, Warning,
+    IntermediateState, ListedItem, ListedResources, Naming, Properties, Service, ServiceDelete, Suffix,
+    ToleratedRefusal, ToolId, UnrecordedArn, Warning,
 };
 
 static SERVICES: &[&[TypeFacts]] = &[
@@ -184,6 +185,8 @@ pub struct TypeFacts {
     pub also_create_only: &'static [&'static str],
     /// Returns the property that certainly needs a new resource for this change, although the schema leaves that open.
     pub replaced_because: Option<fn(&Value, &Value) -> Option<&'static str>>,
+    /// For a type of which AWS makes only some changes at once, the way through the others.
+    pub intermediate_state: Option<IntermediateState>,
     /// Takes the values out of a model that the service returns with a read and refuses in an update.
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Write-only properties that an update contains only if they have changed.
@@ -317,6 +320,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     changes_registry: false,
     also_create_only: &[],
     replaced_because: None,
+    intermediate_state: None,
     drop_refused_echoes: None,
     not_sent_again: &[],
     carried_out_again: &[],

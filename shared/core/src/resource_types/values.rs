@@ -189,3 +189,13 @@ pub struct Suffix {
     pub when: &'static str,
     pub text: &'static str,
 }
+
+/// How a resource gets through a change that needs several updates.
+#[derive(Clone, Copy, Debug)]
+pub struct IntermediateState {
+    /// The property of whose changes AWS takes only some at once.
+    pub property: &'static str,
+    /// Takes the model that AWS has, the properties on record and the desired ones. Returns the properties for the next update,
+    /// unless that may be the last one.
+    pub next: fn(&Value, &Value, &Value) -> Option<Value>,
+}

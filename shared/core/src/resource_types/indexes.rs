@@ -1,0 +1,124 @@
+//! An update of a table may create or delete only one global secondary index. So a deploy changes them one after the other.
+//!
+//! Sources: cloudformation-coverage-roadmap issue 229; Amazon DynamoDB Developer Guide, "Quotas".
+
+use serde_json::Value;
+
+use super::IntermediateState;
+use crate::json::listed;
+
+const INDEXES: &str = "GlobalSecondaryIndexes";
+const DEFINITIONS: &str = "AttributeDefinitions";
+/// How many global secondary indexes a table may have by default.
+const MOST_INDEXES: usize = 20;
+
+pub(super) const ONE_INDEX_AT_A_TIME: IntermediateState = IntermediateState { property: INDEXES, next };
+
+fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
+    listed(list).iter().find(|item| item[field] == *name)
+}
+
+/// Returns the desired properties with the indexes that the table has, and one change of them. New indexes come first, so that
+/// a failure finds the old ones still there.
+fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
+    let lacks =
+        |table: &Value, index: &Value| find(&table[INDEXES], "IndexName", &index["IndexName"]).is_none();
+    let (mut added, mut indexes): (Vec<&Value>, Vec<&Value>) =
+        listed(&desired[INDEXES]).iter().partition(|index| lacks(live, index));
+    let mut removed: Vec<&Value> =
+        listed(&live[INDEXES]).iter().filter(|index| lacks(desired, index)).collect();
+    if added.len() + removed.len() < 2 {
+        return None;
+    }
+    let has_room = indexes.len() + removed.len() < MOST_INDEXES;
+    if !added.is_empty() && (has_room || removed.is_empty()) {
+        indexes.push(added.remove(0));
+    } else {
+        removed.pop();
+    }
+    // A read returns more than an update takes, so the record counts where it has the index.
+    let as_recorded =
+        |index| find(&recorded[INDEXES], "IndexName", &Value::from(name_of(index))).unwrap_or(index);
+    indexes.extend(removed.into_iter().map(as_recorded));
+
+    let mut properties = desired.clone();
+    properties[INDEXES] = indexes.into_iter().cloned().collect();
+    properties[DEFINITIONS] = definitions_of_keys(&properties, [desired, live]).into();
+    let all = properties[INDEXES].clone();
+    for replica in properties.get_mut("Replicas").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(settings) = replica.get_mut(INDEXES).and_then(Value::as_array_mut) {
+            settings.retain(|index| find(&all, "IndexName", &index["IndexName"]).is_some());
+        }
+    }
+    Some(properties)
+}
+
+fn name_of(index: &Value) -> &str {
+    index["IndexName"].as_str().unwrap_or_default()
+}
+
+/// Returns the definitions of the attributes that the keys of a table and of its indexes use. DynamoDB refuses any other.
+fn definitions_of_keys(table: &Value, sources: [&Value; 2]) -> Vec<Value> {
+    let indexes = listed(&table[INDEXES]).iter().chain(listed(&table["LocalSecondaryIndexes"]));
+    let keys = std::iter::once(table).chain(indexes).flat_map(|keyed| listed(&keyed["KeySchema"]));
+    let mut definitions = Vec::new();
+    for key in keys {
+        let name = &key["AttributeName"];
+        let definition = sources.iter().find_map(|source| find(&source[DEFINITIONS], "AttributeName", name));
+        if let Some(definition) = definition
+            && !definitions.contains(definition)
+        {
+            definitions.push(definition.clone());
+        }
+    }
+    definitions
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn table(indexes: &BTreeSet<u8>) -> Value {
+        let key = |name: String| json!([{ "AttributeName": name, "KeyType": "HASH" }]);
+        let index =
+            |number: &u8| json!({ "IndexName": number.to_string(), "KeySchema": key(format!("a{number}")) });
+        let attributes =
+            std::iter::once("id".to_owned()).chain(indexes.iter().map(|number| format!("a{number}")));
+        let definitions: Value =
+            attributes.map(|name| json!({ "AttributeName": name, "AttributeType": "S" })).collect();
+        let indexes: Value = indexes.iter().map(index).collect();
+        json!({
+            "KeySchema": key("id".to_owned()), DEFINITIONS: definitions, INDEXES: indexes, "Replicas": [{ INDEXES: indexes }],
+        })
+    }
+
+    fn names(table: &Value) -> BTreeSet<u8> {
+        listed(&table[INDEXES]).iter().map(|index| name_of(index).parse().unwrap()).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn each_update_changes_one_index_and_is_a_valid_table(
+            before in prop::collection::btree_set(0..30_u8, 0..=MOST_INDEXES),
+            after in prop::collection::btree_set(0..30_u8, 0..=MOST_INDEXES),
+        ) {
+            let desired = table(&after);
+            let mut live = table(&before);
+            while let Some(state) = next(&live, &live, &desired) {
+                let indexes = names(&state);
+                prop_assert_eq!((&indexes ^ &names(&live)).len(), 1);
+                prop_assert!((&indexes ^ &after).len() < (&names(&live) ^ &after).len());
+                prop_assert!(indexes.len() <= MOST_INDEXES);
+                prop_assert_eq!(listed(&state[DEFINITIONS]).len(), indexes.len() + 1);
+                prop_assert!(names(&state["Replicas"][0]).is_subset(&indexes));
+                live = state;
+            }
+            prop_assert!((&names(&live) ^ &after).len() <= 1);
+        }
+    }
+}
