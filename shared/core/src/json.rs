@@ -131,6 +131,11 @@ pub fn scalar(value: &Value) -> Option<String> {
     }
 }
 
+/// Returns the boolean that a text spells. CloudFormation takes both words in any case.
+pub(crate) fn boolean(text: &str) -> Option<bool> {
+    [true, false].into_iter().find(|flag| text.eq_ignore_ascii_case(&flag.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

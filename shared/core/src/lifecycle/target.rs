@@ -7,7 +7,7 @@ use crate::input::options::Wait;
 use crate::plan::{self, PropertyChange, RequiredChange};
 use crate::protocol::call::Request;
 use crate::provider::{ProviderKind, Subject, choose, schema_of};
-use crate::schema::TypeSchema;
+use crate::schema::{self, TypeSchema};
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
 use crate::state::{Change, ProvisionedBy, ResourceState};
@@ -64,7 +64,8 @@ impl<'a> Target<'a> {
     pub fn of_state(logical_id: &'a str, state: &'a ResourceState) -> Result<Self> {
         let (by_type, schema) =
             (choose(Subject::Type(state.resource_type())), schema_of(state.resource_type())?);
-        let (body, placeholders) = with_placeholders(&state.lifted())?;
+        let (mut body, placeholders) = with_placeholders(&state.lifted())?;
+        schema::coerce(&schema, &mut body);
         Ok(Self {
             logical_id,
             by_type,

@@ -9,21 +9,21 @@ use super::live::compare::is_nothing;
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
-use crate::services;
 use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
+use crate::{json, schema, services};
 
 /// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
 /// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
-    let before = state.properties();
+    let before = with_converted_fixed_values(state);
     let has_notes = state.own().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
     if !may_differ && !state.may_deviate() {
-        return Cow::Borrowed(before);
+        return before;
     }
     let anew = if may_differ { other_secrets(&state.lifted(), desired) } else { Vec::new() };
-    let mut before = before.clone();
+    let mut before = before.into_owned();
     if let Some(properties) = before.as_object_mut() {
         properties.retain(|name, _| !anew.contains(name));
         for name in state.changed_by_hand() {
@@ -37,6 +37,30 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
         }
     }
     Cow::Owned(before)
+}
+
+/// Returns the properties on record, of which earlier releases have left spellings such as `"True"` unconverted. Such a property is
+/// sent once more, because a direct call may have read it as false. A create-only one is converted, so that nothing is replaced.
+fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
+    let recorded = state.properties();
+    let has_other_spelling = |text: &str| {
+        let converted = json::boolean(text).map(|flag| flag.to_string());
+        let converted = converted.or_else(|| text.parse::<i64>().ok().map(|number| number.to_string()));
+        converted.is_some_and(|converted| converted != text)
+    };
+    if !json::strings(recorded).any(has_other_spelling) {
+        return Cow::Borrowed(recorded);
+    }
+    let schema = schema::lookup(state.resource_type()).unwrap_or_default();
+    let mut converted = recorded.clone();
+    schema::coerce(&schema, &mut converted);
+    let mut properties = recorded.clone();
+    for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
+        if let Some(value) = converted.get(path.top()) {
+            properties[path.top()] = value.clone();
+        }
+    }
+    Cow::Owned(properties)
 }
 
 /// Makes a value differ from any value in a template. Its create-only parts stay, because nobody can have changed them, and a

@@ -4,12 +4,12 @@ use serde_json::{Map, Number, Value};
 
 use super::TypeSchema;
 use super::shape::{Shape, members};
+use crate::json::boolean;
 
 /// Converts every scalar to the type that the schema has at its place. CloudFormation accepts `"60"` for an
 /// integer, `"true"` for a boolean and `60` for a string, whereas Cloud Control refuses them.
 ///
-/// A string becomes a number or boolean only if it is written exactly as JSON writes it. Therefore
-/// [`same`](super::same) holds for the values before and after, and a second conversion changes nothing.
+/// A boolean may be written in any case, and an integer with a sign or with leading zeros. A second conversion changes nothing.
 ///
 /// Everything else stays as it is, and the service decides about it: strings that are not numbers, such as a
 /// dynamic reference that has not been resolved, scalars in the place of a list or an object, JSON in a
@@ -52,7 +52,7 @@ fn coerce_value(objects: &[&str], shape: &str, value: &mut Value) {
         (Shape::Text, Value::Bool(flag)) => Some(Value::String(flag.to_string())),
         (Shape::Integer, Value::String(text)) => number(text).filter(is_integer).map(Value::Number),
         (Shape::Number, Value::String(text)) => number(text).map(Value::Number),
-        (Shape::Boolean, Value::String(text)) => text.parse().ok().map(Value::Bool),
+        (Shape::Boolean, Value::String(text)) => boolean(text).map(Value::Bool),
         _ => None,
     };
     if let Some(coerced) = coerced {
@@ -60,9 +60,47 @@ fn coerce_value(objects: &[&str], shape: &str, value: &mut Value) {
     }
 }
 
-/// Returns the number that JSON writes as this text.
+/// Returns the number that JSON writes as this text, or else the integer that it spells.
 fn number(text: &str) -> Option<Number> {
-    text.parse().ok().filter(|number: &Number| number.to_string() == text)
+    let exact = text.parse().ok().filter(|number: &Number| number.to_string() == text);
+    exact.or_else(|| text.parse::<i64>().ok().map(Number::from))
+}
+
+/// Returns the path of a value that does not have the type of its place. Whoever reads it as that type would take it for false,
+/// or for absent.
+pub fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<String> {
+    if schema.shapes.is_empty() {
+        return None;
+    }
+    misfit_in_object(&schema.shapes.objects(), 0, properties.as_object()?)
+}
+
+fn misfit_in_object(objects: &[&str], position: usize, map: &Map<String, Value>) -> Option<String> {
+    members(objects.get(position)?).find_map(|(name, shape)| {
+        let below = misfit_in_value(objects, shape, map.get(name)?)?;
+        Some(format!("{name}{below}"))
+    })
+}
+
+/// Returns the rest of the path, which is empty for the value itself.
+fn misfit_in_value(objects: &[&str], shape: &str, value: &Value) -> Option<String> {
+    let fits = match (Shape::parse(shape), value) {
+        (Shape::List(shape), Value::Array(items)) => {
+            return items.iter().find_map(|item| misfit_in_value(objects, shape, item));
+        }
+        (Shape::Object(position), Value::Object(map)) => {
+            return misfit_in_object(objects, position, map).map(|path| format!(".{path}"));
+        }
+        (Shape::Object(_), Value::String(document)) => document.trim_start().starts_with('{'),
+        (Shape::Integer | Shape::Number, Value::String(text)) => number(text).is_some(),
+        (Shape::Text, other) => !other.is_array() && !other.is_object(),
+        (Shape::Open, _)
+        | (_, Value::Null)
+        | (Shape::Integer | Shape::Number, Value::Number(_))
+        | (Shape::Boolean, Value::Bool(_)) => true,
+        _ => false,
+    };
+    (!fits).then(String::new)
 }
 
 /// Whether the number is written as an integer. `1.0` and `1e3` are not.
@@ -193,14 +231,13 @@ mod tests {
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": "sixty"})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": "60.0"})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": "1e2"})),
-            ("AWS::SQS::Queue", json!({"VisibilityTimeout": "060"})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": " 60"})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": ""})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": true})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": null})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": ["60"]})),
             ("AWS::SQS::Queue", json!({"VisibilityTimeout": {"Ref": "Timeout"}})),
-            ("AWS::SQS::Queue", json!({"FifoQueue": "True"})),
+            ("AWS::SQS::Queue", json!({"FifoQueue": "Yes"})),
             ("AWS::SQS::Queue", json!({"FifoQueue": 1})),
             ("AWS::SQS::Queue", json!({"QueueName": "60"})),
             ("AWS::SQS::Queue", json!({"RedrivePolicy": "{\"maxReceiveCount\": \"3\"}"})),
@@ -220,6 +257,52 @@ mod tests {
         let mut properties = json!({"VisibilityTimeout": "60"});
         coerce(&TypeSchema::default(), &mut properties);
         assert_eq!(properties, json!({"VisibilityTimeout": "60"}));
+    }
+
+    #[test]
+    fn other_spellings_are_converted_too() {
+        let mut properties =
+            json!({"FifoQueue": "True", "SqsManagedSseEnabled": "FALSE", "DelaySeconds": "060"});
+        coerce(&lookup("AWS::SQS::Queue").unwrap(), &mut properties);
+        assert_eq!(properties, json!({"FifoQueue": true, "SqsManagedSseEnabled": false, "DelaySeconds": 60}));
+    }
+
+    #[test]
+    fn a_value_of_another_type_is_found() {
+        let block = |value: Value| json!({"PublicAccessBlockConfiguration": value});
+        for (type_name, properties, path) in [
+            ("AWS::SQS::Queue", json!({"FifoQueue": true, "DelaySeconds": 1, "QueueName": "a"}), None),
+            ("AWS::SQS::Queue", json!({"RedrivePolicy": "{}", "Unknown": [], "FifoQueue": null}), None),
+            ("AWS::SQS::Queue", json!({"FifoQueue": "Yes"}), Some("FifoQueue")),
+            ("AWS::SQS::Queue", json!({"FifoQueue": 1}), Some("FifoQueue")),
+            ("AWS::SQS::Queue", json!({"DelaySeconds": "soon"}), Some("DelaySeconds")),
+            ("AWS::SQS::Queue", json!({"QueueName": ["a"]}), Some("QueueName")),
+            ("AWS::IAM::Role", json!({"ManagedPolicyArns": "arn"}), Some("ManagedPolicyArns")),
+            ("AWS::S3::Bucket", block(json!("on")), Some("PublicAccessBlockConfiguration")),
+            (
+                "AWS::S3::Bucket",
+                block(json!({"BlockPublicAcls": "on"})),
+                Some("PublicAccessBlockConfiguration.BlockPublicAcls"),
+            ),
+        ] {
+            assert_eq!(
+                find_misfit(&lookup(type_name).unwrap(), &properties).as_deref(),
+                path,
+                "{properties}"
+            );
+        }
+    }
+
+    /// Returns a value with one spelling for each boolean and each integer in a string.
+    fn normalized(mut value: Value) -> Value {
+        crate::json::edit_strings(&mut value, &mut |text| {
+            if let Some(flag) = boolean(text) {
+                *text = flag.to_string();
+            } else if let Some(number) = number(text) {
+                *text = number.to_string();
+            }
+        });
+        value
     }
 
     /// Creates a value of this shape. Its scalars come from the iterator, whatever types the shape wants.
@@ -264,7 +347,7 @@ mod tests {
             let before = fill(&objects, ":0", 5, &mut scalars.into_iter().cycle());
             let mut once = before.clone();
             coerce(&schema, &mut once);
-            prop_assert!(same(&before, &once), "{before} {once}");
+            prop_assert!(same(&normalized(before.clone()), &normalized(once.clone())), "{before} {once}");
             let mut twice = once.clone();
             coerce(&schema, &mut twice);
             prop_assert_eq!(once, twice);

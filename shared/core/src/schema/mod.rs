@@ -31,7 +31,7 @@ mod table;
 mod tags;
 
 pub use changes::{changed, does_harm_again, patched};
-pub use coerce::coerce;
+pub use coerce::{coerce, find_misfit};
 pub use expand::{ExpandedPart, expand, expanded_reference, is_custom, is_expanded, may_replace_on_update};
 pub use name::{NameRule, NameSeed, physical_name};
 pub use path::{PropertyPath, same};

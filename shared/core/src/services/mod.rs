@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use self::errors::{ALREADY_EXISTS, NOT_FOUND, NOT_STABILIZED, UNKNOWN};
 use crate::name::{Account, Region};
-use crate::schema;
+use crate::{json, schema};
 
 pub use ec2_security_group::{is_same_rule, knows_rules, rules_of_new_group};
 pub(crate) use errors::handler_code;
@@ -322,9 +322,26 @@ pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     }
 }
 
+/// Keeps a value of the wrong type from the code of a service, which would read it as false or as absent. Cloud Control knows what
+/// CloudFormation makes of it.
+fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
+    if task.operation == Operation::Delete {
+        return None;
+    }
+    let path = schema::find_misfit(&schema::lookup(task.type_name)?, task.desired)?;
+    if !is_only_way(task.type_name) {
+        return Some(Next::ByCloudControl);
+    }
+    let message = format!("the value of `{path}` does not have the type of this property");
+    Some(Next::Failed { identifier: None, code: "InvalidRequest", message })
+}
+
 /// Returns what follows after the responses so far. [`Next::ByCloudControl`] comes only before the first request,
 /// so `next(task, &[])` tells who carries out a task.
 pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
+    if let Some(next) = responses.is_empty().then(|| refuse_misfit(task)).flatten() {
+        return next;
+    }
     let known = TYPES.iter().find(|known| known.name == task.type_name && known.knows_all(task.desired));
     let everyday =
         EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
@@ -615,9 +632,9 @@ fn text<'v>(properties: &'v Value, name: &str) -> &'v str {
     properties.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Whether a property is true. Templates may have it as a text.
+/// Whether a property is true. Records of other tools may have it as a text.
 fn is_on(properties: &Value, name: &str) -> bool {
-    properties.get(name).is_some_and(|value| *value == true || value == "true")
+    properties[name] == true || properties[name].as_str().and_then(json::boolean) == Some(true)
 }
 
 /// Returns the properties with these names, as far as they are set.
