@@ -5,7 +5,7 @@
 //! from which the dependencies of resources can be read.
 //!
 //! Source: AWS CloudFormation User Guide, "`Ref`", "`Fn::GetAtt`", "`DeletionPolicy`" (transform
-//! `AWS::LanguageExtensions`).
+//! `AWS::LanguageExtensions`). Policies need no transform (cfn-lint pull request 2784).
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
@@ -217,6 +217,17 @@ mod tests {
         for (policy, expected) in table {
             assert_eq!(of(policy.clone()), expected, "{policy}");
         }
+    }
+
+    #[test]
+    fn a_computed_policy_needs_no_transform() {
+        let document = json!({
+            "Conditions": {"Always": {"Fn::Equals": ["a", "a"]}},
+            "Resources": {"R": {"Type": "AWS::SNS::Topic", "DeletionPolicy": {"Fn::If": ["Always", "Retain", "Delete"]}}},
+        });
+        let template = Template::parse(document.to_string().as_bytes(), "App").unwrap();
+        let expanded = template.expand(&BoundParameters::default(), &pseudo()).unwrap();
+        assert_eq!(expanded.resources["R"].deletion_policy, Some(DeletionPolicy::Retain));
     }
 
     #[test]

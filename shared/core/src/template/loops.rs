@@ -23,7 +23,7 @@ use crate::value::Node;
 pub(super) const LOOP_PREFIX: &str = "Fn::ForEach::";
 /// The sections that may contain loops.
 const SECTIONS: [&str; 3] = ["Conditions", "Resources", "Outputs"];
-/// The transform that a template must declare to use loops, computed names and computed policies.
+/// The transform that a template must declare to use loops and computed names.
 pub(super) const LANGUAGE_EXTENSIONS: &str = "AWS::LanguageExtensions";
 /// The number of entries that all loops of a template together may produce. CloudFormation allows fewer in a
 /// template, and this many still fit into memory.
@@ -66,10 +66,10 @@ impl Template {
         let Some(document) = &self.unexpanded else { return Ok(Cow::Borrowed(self)) };
         let root = TemplateLocation::stack(self.stack.as_str());
         let has_extensions = self.transform.iter().any(|name| name == LANGUAGE_EXTENSIONS);
-        if !has_extensions && (any_map(document, &has_loop) || computed_policies(document).next().is_some()) {
+        if !has_extensions && any_map(document, &has_loop) {
             return Err(Error::new(
                 Code::UnsupportedIntrinsic,
-                format!("`Fn::ForEach` and computed policies need the transform `{LANGUAGE_EXTENSIONS}`"),
+                format!("`Fn::ForEach` needs the transform `{LANGUAGE_EXTENSIONS}`"),
             )
             .hint(format!("add `\"Transform\": \"{LANGUAGE_EXTENSIONS}\"` to the template"))
             .detail("fragment", "Fn::ForEach")
