@@ -37,6 +37,7 @@ mod language;
 mod large_runs;
 mod leaks;
 mod leaving;
+mod lenient;
 mod lifecycle;
 mod local;
 mod locks;

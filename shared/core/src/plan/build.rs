@@ -14,7 +14,9 @@ use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
 use super::restoration::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
 use super::snapshots::{Capture, Freshness};
-use super::validation::{check_length, check_missing_stack, check_names, check_service_only, place};
+use super::validation::{
+    check_length, check_missing_stack, check_names, check_parts, check_service_only, place,
+};
 use super::{
     Operation, Phase, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested,
     patch, replacement_policy, typical_seconds, weights, with_stack_tags,
@@ -283,6 +285,9 @@ impl Planner<'_> {
                 RequiredChange::Same => return Ok(None),
             },
         };
+        if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
+            check_parts(type_name, &desired)?;
+        }
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = is_in_place
             && state.is_some_and(|state| {

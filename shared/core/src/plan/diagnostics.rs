@@ -27,7 +27,7 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
     for step in plan.applies.iter().filter(sends) {
         // CloudFormation tolerates more in the types that it has not moved to the registry.
         let is_strict = step.provisioner.validates_strictly();
-        if !step.provisioner.has_schema() && !step.provisioner.has_parts() {
+        if !step.provisioner.has_schema() {
             continue;
         }
         let (type_name, id) = (&step.type_name, &step.logical_id);

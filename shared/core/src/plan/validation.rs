@@ -10,6 +10,8 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::RecordKey;
 use crate::provider::schema_of;
 use crate::provider::single_resource_stack::{is_made_by_cloudformation, is_needed, known_name};
+use crate::resource_types::facts;
+use crate::schema::properties::{Mistake, mistakes};
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes};
 use crate::state::ResourceState;
@@ -57,6 +59,29 @@ pub(super) fn check_length(type_name: &str, length: usize) -> Result<()> {
     Err(Error::new(Code::UnsupportedResourceType, message)
         .hint("keep the long part in a file in S3; for the definition of an API, that is `ApiDefinition.fromAsset`")
         .detail("type", type_name))
+}
+
+/// Refuses a resource that cdkd splits into parts, if CloudFormation would. No service ever sees it as a whole, so nobody else
+/// would notice a property that belongs to no part, or that there is no part at all.
+pub(super) fn check_parts(type_name: &str, desired: &Value) -> Result<()> {
+    let Some(expansion) = facts(type_name).expansion else { return Ok(()) };
+    let error = |mistake: Mistake| match mistake {
+        Mistake::Missing { path } => {
+            Error::new(Code::InvalidTemplate, format!("{type_name} needs the property `{path}`"))
+                .hint("set it")
+        }
+        Mistake::Unknown { path, meant, .. } => {
+            let hint = meant.map_or_else(|| "remove it".to_owned(), |name| format!("did you mean `{name}`?"));
+            Error::new(Code::InvalidTemplate, format!("{type_name} has no property `{path}`")).hint(hint)
+        }
+    };
+    Error::all(mistakes(type_name, desired).into_iter().map(error).collect())?;
+    if schema::expand(type_name, desired).is_some_and(|parts| !parts.is_empty()) {
+        return Ok(());
+    }
+    let lists: Vec<String> = expansion.targets.iter().map(|(list, _, _)| format!("`{list}`")).collect();
+    let message = format!("this {type_name} applies to nothing: it needs an item in {}", lists.join(" or "));
+    Err(Error::new(Code::InvalidTemplate, message).hint("name its targets, or remove it"))
 }
 
 /// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
