@@ -14,16 +14,13 @@ use crate::services::{self, deletes};
 use crate::state::ResourceState;
 use crate::state::tree::{NESTED, parts};
 use crate::template::cloudformation_only::{
-    self, APPLICATION, ATTRIBUTES, STACK_NAME, TRANSFORM, WAIT_CONDITION,
+    self, APPLICATION, ATTRIBUTES, STACK_NAME, STACK_PREFIX, TRANSFORM, WAIT_CONDITION,
 };
 use crate::value::Secret;
 
-/// How the names of these stacks begin. The role of the function may only change stacks with such names.
-const PREFIX: &str = "cdkd-resource-";
-
 /// Whether an identifier is the name of such a stack. Its type does not tell: Cloud Control may support it by now.
 pub fn is_name(identifier: &str) -> bool {
-    identifier.starts_with(PREFIX)
+    identifier.starts_with(STACK_PREFIX)
 }
 
 /// Whether a resource needs a single-resource stack, because of its type or its attributes.
@@ -124,7 +121,7 @@ pub fn name(stack: &StackName, logical_id: &str, mark: &str) -> String {
     let part = |text: &str| -> String {
         text.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '-').take(45).collect()
     };
-    format!("{PREFIX}{}-{}-{mark}", part(stack.as_str()), part(parts(logical_id).1))
+    format!("{STACK_PREFIX}{}-{}-{mark}", part(stack.as_str()), part(parts(logical_id).1))
 }
 
 /// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.

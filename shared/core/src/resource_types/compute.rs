@@ -30,7 +30,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
         changed_by_aws: &["DesiredCapacity"],
         update_policies: &["AutoScalingReplacingUpdate", "AutoScalingRollingUpdate"],
         may_wait_for_signals: true,
-        is_group_of_instances: true,
         ..ORDINARY
     },
     TypeFacts {

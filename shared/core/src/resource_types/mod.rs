@@ -245,9 +245,7 @@ pub struct TypeFacts {
     pub acts_on_any_policy: bool,
     /// Whether a resource can wait for signals.
     pub may_wait_for_signals: bool,
-    /// Whether a resource launches instances whose user data stands in another resource.
-    pub is_group_of_instances: bool,
-    /// Whether a resource has the user data of such a group.
+    /// Whether a resource has the user data of instances that another one launches.
     pub has_user_data_of_group: bool,
     /// The property for which a resource needs a macro, and how the names of its versions begin.
     pub needed_macro: Option<(&'static str, &'static str)>,
@@ -345,7 +343,6 @@ const ORDINARY: TypeFacts = TypeFacts {
     update_policies: &[],
     acts_on_any_policy: false,
     may_wait_for_signals: false,
-    is_group_of_instances: false,
     has_user_data_of_group: false,
     needed_macro: None,
     more_attributes: &[],

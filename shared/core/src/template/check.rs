@@ -3,9 +3,7 @@
 use indexmap::IndexMap;
 
 use super::analyzer::{Analyzer, Context, unknown_condition, unknown_name};
-use super::cloudformation_only::{
-    APPLICATION, is_supported, is_supported_macro, lacks_signals, missing_macro,
-};
+use super::cloudformation_only::{APPLICATION, is_supported, is_supported_macro, missing_macro};
 use super::evaluate::collect_evaluation_errors;
 use super::graph::{Graph, analyze_properties};
 use super::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
@@ -179,19 +177,10 @@ fn unsupported_policies<'r>(
     policies.into_iter().flat_map(move |(attribute, policy)| {
         let parts = policy.as_object().into_iter().flat_map(|parts| parts.keys());
         parts.filter(move |part| !is_supported(resource, attribute, part)).map(move |part| {
-            let (message, hint) = if lacks_signals(resource, part) {
-                (
-                    format!("`{part}` waits for signals, but no user data in the template sends one for this resource"),
-                    "call `cfn-signal` in the user data, with `--stack ${AWS::StackName} --resource` and the logical id",
-                )
-            } else {
-                (
-                    format!("`{part}` in the `{attribute}` of a resource is not supported by this release"),
-                    DEPLOY_WITH_CLOUDFORMATION,
-                )
-            };
+            let message =
+                format!("`{part}` in the `{attribute}` of a resource is not supported by this release");
             Error::new(Code::UnsupportedIntrinsic, message)
-                .hint(hint)
+                .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", part.as_str())
                 .place(&here.key(attribute).key(part).place())
         })

@@ -1,0 +1,158 @@
+//! Reads and edits the text that an expression will have, such as a script in user data, without evaluating it.
+
+use std::ops::Range;
+
+use serde_json::Value;
+
+/// What the text has in the place of a value that only an evaluation tells.
+const UNKNOWN: &str = "${?}";
+
+/// A part of the text, with the place in the expression that it comes from.
+enum Segment<'v> {
+    /// A string, also that of an `Fn::Sub`, whose variables stand in the text as they are written.
+    Text(&'v mut String),
+    /// A call of another function, with what the text has for it.
+    Call(&'v mut Value, &'static str),
+    /// What `Fn::Join` puts between two items.
+    Separator(String),
+}
+
+impl Segment<'_> {
+    fn text(&self) -> &str {
+        match self {
+            Self::Text(text) => text,
+            Self::Call(_, text) => text,
+            Self::Separator(text) => text,
+        }
+    }
+}
+
+/// A replacement of a part of the text.
+pub(super) type Edit = (Range<usize>, String);
+
+/// Edits each text in a value. `find_edits` gets a whole text, whatever functions put it together, and returns edits that do not
+/// overlap. `AWS::StackName` and `AWS::StackId` stand in it as in an `Fn::Sub`.
+pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edit>) {
+    if !is_text(value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(|item| edit_texts(item, find_edits)),
+            Value::Object(fields) => fields.values_mut().for_each(|field| edit_texts(field, find_edits)),
+            _ => {}
+        }
+        return;
+    }
+    let mut segments = Vec::new();
+    collect(value, &mut segments);
+    let mut edits = find_edits(&segments.iter().map(Segment::text).collect::<String>());
+    edits.sort_by_key(|(range, _)| range.start);
+    let mut start = 0;
+    for segment in segments {
+        let own = start..start + segment.text().len();
+        start = own.end;
+        let overlaps = |(range, _): &&Edit| range.start < own.end && own.start < range.end;
+        // An edit that began in an earlier segment has left its text there.
+        let text_of =
+            |(range, text): &Edit| if range.start >= own.start { text.clone() } else { String::new() };
+        match segment {
+            Segment::Text(text) => {
+                for edit in edits.iter().rev().filter(overlaps) {
+                    let inside = edit.0.start.max(own.start) - own.start..edit.0.end.min(own.end) - own.start;
+                    text.replace_range(inside, &text_of(edit));
+                }
+            }
+            Segment::Call(call, _) => match edits.iter().find(overlaps) {
+                Some(edit) => *call = Value::String(text_of(edit)),
+                // The branches of an `Fn::If` are texts of their own.
+                None => edit_texts(call, find_edits),
+            },
+            Segment::Separator(_) => {}
+        }
+    }
+}
+
+fn is_text(value: &Value) -> bool {
+    let join = &value["Fn::Join"];
+    let sub = &value["Fn::Sub"];
+    value.is_string() || join[0].is_string() && join[1].is_array() || sub.is_string() || sub[0].is_string()
+}
+
+fn collect<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
+    if !is_text(value) {
+        let text = match value["Ref"].as_str() {
+            Some("AWS::StackName") => "${AWS::StackName}",
+            Some("AWS::StackId") => "${AWS::StackId}",
+            _ => UNKNOWN,
+        };
+        segments.push(Segment::Call(value, text));
+        return;
+    }
+    let (function, argument) = match value {
+        Value::String(text) => return segments.push(Segment::Text(text)),
+        Value::Object(call) => match call.iter_mut().next() {
+            Some(call) => call,
+            None => return,
+        },
+        _ => return,
+    };
+    match (function.as_str(), argument) {
+        ("Fn::Join", Value::Array(arguments)) => {
+            let [Value::String(separator), Value::Array(items)] = arguments.as_mut_slice() else { return };
+            for (position, item) in items.iter_mut().enumerate() {
+                if position > 0 {
+                    segments.push(Segment::Separator(separator.clone()));
+                }
+                collect(item, segments);
+            }
+        }
+        (_, Value::Array(arguments)) => {
+            let [Value::String(text), variables] = arguments.as_mut_slice() else { return };
+            segments.push(Segment::Text(text));
+            // The variables may have whole commands.
+            segments.push(Segment::Call(variables, ""));
+        }
+        (_, Value::String(text)) => segments.push(Segment::Text(text)),
+        _ => {}
+    }
+}
+
+/// A word of a command, with its place in the text.
+pub(super) struct Word<'t> {
+    pub text: &'t str,
+    pub range: Range<usize>,
+}
+
+/// Splits a script into commands, and these into words without quotes. That is enough to find the options of a program in the
+/// languages of shells, in batch files and in files of settings.
+pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
+    const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
+    let (mut commands, mut words) = (Vec::new(), Vec::new());
+    let mut start = 0;
+    let mut quote = None;
+    for (at, letter) in script.char_indices().chain([(script.len(), '\n')]) {
+        let is_mark = "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter);
+        if !letter.is_whitespace() && !is_mark {
+            continue;
+        }
+        if let Some(text) = script.get(start..at).filter(|text| !text.is_empty()) {
+            words.push(Word { text, range: start..at });
+        }
+        start = at + letter.len_utf8();
+        let before = script.get(..at).unwrap_or_default();
+        let ends = match letter {
+            '\n' => {
+                at == script.len() || !before.trim_end_matches([' ', '\t', '\r']).ends_with(CONTINUATIONS)
+            }
+            ';' | '|' | '&' => quote.is_none(),
+            _ => false,
+        };
+        if ends {
+            commands.push(std::mem::take(&mut words));
+            quote = None;
+        } else if quote == Some(letter) {
+            quote = None;
+        } else if ['"', '\''].contains(&letter) {
+            quote = quote.or(Some(letter));
+        }
+    }
+    commands
+}
