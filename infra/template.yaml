@@ -660,6 +660,11 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:s3:::*/*"
                 Condition:
                   StringEquals: {s3:ResourceAccount: !Ref AWS::AccountId}
+              # The `TemplateURL` of a nested stack may name a bucket of any account that allows it, such as one of AWS.
+              - Sid: NestedTemplates
+                Effect: Allow
+                Action: [s3:GetObject, s3:GetObjectVersion]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::*/*"
               - Sid: Run
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]

@@ -228,7 +228,7 @@ async fn lay_out(
         task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
     } else if run.dry_run && is_saved {
         let plan = task.to_save.insert(SavedPlan::new(given, upload.version.clone())?);
-        plan.expanded_by = expanded.has_own_macros().then_some(first);
+        plan.expanded_by = expanded.may_differ().then_some(first);
     }
     let config = RunConfig {
         run: run.clone(),

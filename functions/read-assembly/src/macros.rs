@@ -1,9 +1,9 @@
-//! Replaces the templates with macros by what CloudFormation makes of them.
+//! Replaces the templates with macros by what CloudFormation makes of them, and adds those of nested stacks that lie in S3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
-use cdkd_aws::providers::macros;
+use cdkd_aws::providers::{macros, templates};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
@@ -23,12 +23,14 @@ pub(crate) struct Expanded {
     parameters: BTreeMap<RecordKey, BoundParameters>,
     /// The names of the macros of the user.
     own: BTreeSet<String>,
+    /// Whether a template comes from S3.
+    has_downloads: bool,
 }
 
 impl Expanded {
     /// Whether another run could get other templates.
-    pub fn has_own_macros(&self) -> bool {
-        !self.own.is_empty()
+    pub fn may_differ(&self) -> bool {
+        !self.own.is_empty() || self.has_downloads
     }
 
     /// Refuses renamed stacks whose macros have run without the values that they inherit.
@@ -48,14 +50,16 @@ pub(crate) async fn expand(
     input: &DeployInput,
 ) -> Result<Expanded> {
     let mut expanded = Expanded::default();
+    let is_incomplete = |stack: &SelectedStack| stack.has_macros() || stack.lacks_nested_templates();
     let stacks =
-        selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && stack.has_macros());
+        selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && is_incomplete(stack));
     let all = concurrently(IN_FLIGHT, stacks.map(|stack| expand_stack(invocation, run, stack, input))).await;
     for one in Error::collect(all)? {
         expanded.parameters.extend(one.parameters);
         expanded.own.extend(one.own);
+        expanded.has_downloads |= one.has_downloads;
     }
-    for stack in selection.stacks.iter().filter(|_| expanded.has_own_macros()) {
+    for stack in selection.stacks.iter().filter(|_| !expanded.own.is_empty()) {
         for name in stack.provided_macros().into_iter().filter(|name| expanded.own.contains(name)) {
             selection.warnings.push(format!(
                 "the macro `{name}` has run as it was before this run; if `{}` changes it, deploy once more",
@@ -81,19 +85,28 @@ async fn expand_stack(
     let lookups = &if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
     let (service, allowed) = (&invocation.lookups, &invocation.settings.macros);
     let bound = service.evaluate(&key.region, lookups, || stack.bind_for_macros(&sources, lookups)).await?;
-    let mut own = BTreeSet::new();
+    let mut expanded = Expanded::default();
     loop {
         let next = service
-            .evaluate(&key.region, lookups, || stack.next_expansions((&bound, lookups), allowed))
+            .evaluate(&key.region, lookups, || stack.missing_templates((&bound, lookups), allowed))
             .await?;
         if next.is_empty() {
-            return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), own });
+            return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), ..expanded });
         }
-        let templates = next.iter().map(|(_, expansion)| macros::expand(invocation, run, &key, expansion));
-        let templates = Error::collect(concurrently(IN_FLIGHT, templates).await)?;
-        for ((path, expansion), template) in next.iter().zip(templates) {
-            own.extend(expansion.own_macros().map(str::to_owned));
+        let expansions =
+            next.expansions.iter().map(|(_, expansion)| macros::expand(invocation, run, &key, expansion));
+        let results = Error::collect(concurrently(IN_FLIGHT, expansions).await)?;
+        for ((path, expansion), template) in next.expansions.iter().zip(results) {
+            expanded.own.extend(expansion.own_macros().map(str::to_owned));
             stack.set_expanded(path, template)?;
+        }
+        let (_, first) = run;
+        let downloads =
+            next.downloads.iter().map(|(_, url)| templates::download(invocation, first, &key, url));
+        let results = Error::collect(concurrently(IN_FLIGHT, downloads).await)?;
+        for ((path, url), template) in next.downloads.iter().zip(results) {
+            expanded.has_downloads = true;
+            stack.set_downloaded(path, url, template)?;
         }
     }
 }

@@ -10,9 +10,9 @@ use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::template::macros::Expansion;
 use cdkd_core::{Code, Error, Result, TemplateLocation};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::templates;
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::TemplateSource;
 use crate::{Invocation, settings, system};
@@ -24,13 +24,6 @@ const MARKERS: &str = "macros/";
 const POLL: Duration = Duration::from_millis(500);
 /// The time that is kept free at the end of an invocation.
 const MARGIN: Duration = Duration::from_secs(3);
-
-/// A template that was expanded. `cdkd-scrub` may remove a secret from it, and the digest no longer fits then.
-#[derive(Serialize, Deserialize)]
-struct Expanded {
-    digest: Digest,
-    template: String,
-}
 
 /// Returns a template of the stack `key` without its macros. An earlier result counts if its [digest](Expansion::digest) for the run
 /// `first` is the same: that is this run, or the one that has made its plan.
@@ -44,11 +37,7 @@ pub async fn expand(
     expansion: &Expansion,
 ) -> Result<Vec<u8>> {
     let place = format!("runs/~{}/{}/{}/expanded.json", expansion.digest(first), key.stack, key.region);
-    let kept = invocation.aws.store.get(&invocation.settings.runs_bucket, &place).await?;
-    let kept = kept.and_then(|object| serde_json::from_slice::<Expanded>(&object.body).ok());
-    let template = if let Some(kept) = kept.filter(|it| Digest::of(it.template.as_bytes()) == it.digest) {
-        kept.template
-    } else {
+    let expand = async {
         let unique = Digest::of(format!("{} {place}", run.execution).as_bytes()).to_string();
         let stack =
             EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}{unique:.32}") };
@@ -60,12 +49,9 @@ pub async fn expand(
         {
             tracing::warn!(error = error.message(), "an empty stack is left to the sweep");
         }
-        String::from_utf8_lossy(&expanded?).into_owned()
+        expanded
     };
-    // Each use lets the result stay as long as the documents of a run do.
-    let expanded = Expanded { digest: Digest::of(template.as_bytes()), template };
-    invocation.runs.write_json(&place, &expanded).await?;
-    Ok(expanded.template.into_bytes())
+    templates::once(invocation, &place, Box::pin(expand)).await
 }
 
 /// Deletes the empty stacks of runs that have ended.

@@ -13,3 +13,4 @@ mod secret_identifiers;
 pub mod service_apis;
 pub mod single_resource_stacks;
 mod stack_role;
+pub mod templates;

@@ -1,21 +1,38 @@
-//! Finds the templates of a stack whose macros CloudFormation has to run, and takes the results. See [`crate::template::macros`].
+//! Finds the templates that the assembly does not have in their final form, and takes them: those whose
+//! [macros](crate::template::macros) CloudFormation has to run, and those of nested stacks that lie in S3.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::SelectedStack;
 use super::glob::glob_matches;
+use super::limits::MAX_NESTED_STACKS;
 use super::manifest::TemplateFacts;
 use super::selection::pseudo;
+use super::template_url::TemplateUrl;
+use super::{NestedTemplate, SelectedStack};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::json::scalar;
+use crate::json::{scalar, to_utf8};
 use crate::resource_types;
-use crate::state::tree::{key_of, parts};
+use crate::state::tree::{NESTED, id, key_of, parts};
 use crate::template::macros::{self, Expansion};
 use crate::template::{
-    BoundParameters, Lookups, ParameterOrigin, ParameterSources, Template, parse_document,
+    BoundParameters, Lookups, ParameterOrigin, ParameterSources, PseudoParameters, Template, parse_document,
+    yaml,
 };
+
+/// What can be done next to complete the templates of a stack. Each entry has the path of its stack.
+#[derive(Default)]
+pub struct MissingTemplates {
+    pub expansions: Vec<(String, Expansion)>,
+    pub downloads: Vec<(String, TemplateUrl)>,
+}
+
+impl MissingTemplates {
+    pub const fn is_empty(&self) -> bool {
+        self.expansions.is_empty() && self.downloads.is_empty()
+    }
+}
 
 impl SelectedStack {
     /// Returns the templates by their paths, parents first.
@@ -27,6 +44,19 @@ impl SelectedStack {
     /// Whether CloudFormation has to run macros for one of the templates.
     pub fn has_macros(&self) -> bool {
         self.templates().any(|(_, template)| !macros::needed(template).is_empty())
+    }
+
+    /// Whether a template has a nested stack whose own template the assembly lacks.
+    pub fn lacks_nested_templates(&self) -> bool {
+        let has_nested =
+            |(_, template): &(&str, &[u8])| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
+        self.templates().filter(has_nested).any(|(path, template)| {
+            let document: Value = serde_json::from_slice(template).unwrap_or_default();
+            let mut resources = document["Resources"].as_object().into_iter().flatten();
+            resources.any(|(logical_id, it)| {
+                it["Type"] == NESTED && !self.nested.contains_key(&id(path, logical_id))
+            })
+        })
     }
 
     /// Returns the names of the macros that the stack itself provides.
@@ -72,16 +102,17 @@ impl SelectedStack {
             .hint(format!("give it once more, with `--parameters {}:{name}=VALUE`", self.name)))
     }
 
-    /// Returns the templates that can be expanded now, by their paths. That of a nested stack has to wait for its parent's.
+    /// Returns the templates that can be expanded or downloaded now. That of a nested stack has to wait for its parent's.
     /// `allowed` are the patterns of the macros of the user that may run.
     ///
     /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for another macro.
-    pub fn next_expansions(
+    pub fn missing_templates(
         &self,
         (root, lookups): (&BoundParameters, &Lookups),
         allowed: &[String],
-    ) -> Result<Vec<(String, Expansion)>> {
-        let (mut parents, mut next) = (BTreeMap::<&str, (Template, BoundParameters)>::new(), Vec::new());
+    ) -> Result<MissingTemplates> {
+        let mut parents = BTreeMap::<&str, (Template, BoundParameters)>::new();
+        let mut next = MissingTemplates::default();
         for (path, template) in self.templates() {
             let key = key_of(&self.key(), path);
             let (parent, logical_id) = parts(path);
@@ -89,9 +120,7 @@ impl SelectedStack {
                 _ if path.is_empty() => root.clone(),
                 None => continue,
                 Some((outer, parameters)) => {
-                    let mut pseudo =
-                        pseudo(&key_of(&self.key(), parent), &self.account, &self.notification_arns);
-                    pseudo.stack_name = pseudo.stack_name.replace('~', "-");
+                    let pseudo = self.pseudo_at(parent);
                     let bound = macros::passed(outer, (parameters, &pseudo, lookups), logical_id).and_then(
                         |passed| {
                             let sources = ParameterSources { passed, ..ParameterSources::default() };
@@ -103,14 +132,46 @@ impl SelectedStack {
                 }
             };
             if macros::needed(template).is_empty() {
-                parents.insert(path, (Template::parse(template, key.stack.as_str())?, bound));
+                let template = Template::parse(template, key.stack.as_str())?;
+                // The check of the whole stack reports what cannot be evaluated.
+                let urls = macros::template_urls(&template, (&bound, &self.pseudo_at(path), lookups));
+                for (logical_id, url) in urls.unwrap_or_default() {
+                    let nested = id(path, &logical_id);
+                    if !self.nested.contains_key(&nested) {
+                        let place = TemplateLocation::stack(key.stack.as_str()).at(&logical_id);
+                        next.downloads
+                            .push((nested, TemplateUrl::parse(&url).map_err(|error| error.place(&place))?));
+                    }
+                }
+                parents.insert(path, (template, bound));
             } else {
                 let expansion = Expansion::new(template, key.stack.as_str(), &bound)?;
                 check_allowed(&expansion, allowed)?;
-                next.push((path.to_owned(), expansion));
+                next.expansions.push((path.to_owned(), expansion));
             }
         }
         Ok(next)
+    }
+
+    fn pseudo_at(&self, path: &str) -> PseudoParameters {
+        let mut pseudo = pseudo(&key_of(&self.key(), path), &self.account, &self.notification_arns);
+        pseudo.stack_name = pseudo.stack_name.replace('~', "-");
+        pseudo
+    }
+
+    /// Takes the template of the nested stack at a path, as S3 has returned it.
+    ///
+    /// Fails with `InvalidTemplate` if it is neither JSON nor YAML, and with `AssemblyTooLarge`.
+    pub fn set_downloaded(&mut self, path: &str, url: &TemplateUrl, template: Vec<u8>) -> Result<()> {
+        if self.nested.len() >= MAX_NESTED_STACKS {
+            let message = format!("stack `{}` has more than {MAX_NESTED_STACKS} nested stacks", self.name);
+            return Err(Error::new(Code::AssemblyTooLarge, message)
+                .hint("check whether a template nests itself, directly or through other templates"));
+        }
+        let place = TemplateLocation::stack(key_of(&self.key(), path).stack.as_str());
+        let template = yaml::to_json(to_utf8(template)).map_err(|error| error.place(&place))?;
+        self.nested.insert(path.to_owned(), NestedTemplate { file: url.to_string(), template });
+        Ok(())
     }
 
     /// Takes the expanded template of the stack at a path. Fails as [`TemplateFacts::read`].

@@ -34,6 +34,7 @@ pub mod selection;
 pub mod source;
 pub mod stack_policy;
 pub mod stack_role;
+pub mod template_url;
 pub mod tree;
 mod validation;
 pub mod zip;
@@ -41,6 +42,7 @@ pub mod zip;
 #[cfg(test)]
 mod testing;
 
+pub use macros::MissingTemplates;
 pub use nested::NestedTemplate;
 pub use reader::AssemblyReader;
 pub use select::Request;

@@ -1,5 +1,4 @@
-//! This module finds the templates of nested stacks in an assembly (rule A32). cdkd never downloads them from
-//! their URL.
+//! This module finds the templates of nested stacks in an assembly (rule A32).
 
 use indexmap::IndexMap;
 use serde_json::Value;

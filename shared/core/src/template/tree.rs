@@ -487,9 +487,9 @@ impl OpenedStack<'_> {
 fn missing_template(key: &RecordKey, logical_id: &str) -> Error {
     Error::new(
         Code::InvalidTemplate,
-        format!("the cloud assembly does not contain the template of nested stack `{logical_id}`"),
+        format!("the cloud assembly does not contain the template of nested stack `{logical_id}`, and its `TemplateURL` is not known before the deploy"),
     )
-    .hint("create nested stacks with the class `NestedStack` of the CDK, which adds their templates")
+    .hint("make the URL of parameters and mappings alone, or use the class `NestedStack` of the CDK")
     .place(&TemplateLocation::stack(key.stack.as_str()).at(logical_id))
 }
 

@@ -26,7 +26,7 @@ pub struct SavedPlan {
     upload: UploadVersion,
     /// What the plan of each stack was made from, by the id of the stack.
     pub stacks: BTreeMap<String, Basis>,
-    /// The execution of the plan, if it has run macros of the user. The deploy takes their results from that one.
+    /// The execution of the plan, if it has run macros of the user or read templates from S3. The deploy takes the results of that one.
     #[serde(default, rename = "expandedBy", skip_serializing_if = "Option::is_none")]
     pub expanded_by: Option<String>,
 }

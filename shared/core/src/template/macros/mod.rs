@@ -27,6 +27,7 @@ use crate::digest::Digest;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{listed, strings};
 use crate::resource_types;
+use crate::state::tree::NESTED;
 use crate::value::Node;
 
 /// The macro of the Serverless Application Model.
@@ -110,15 +111,44 @@ pub fn passed(
     (parameters, pseudo, lookups): (&BoundParameters, &PseudoParameters, &Lookups),
     logical_id: &str,
 ) -> Result<IndexMap<String, Node>> {
-    let template = &*parent.expand(parameters, pseudo)?;
-    let conditions = &conditions(template, parameters, pseudo)?;
-    let (resources, imports) = (&UnknownResources, &UnknownImports);
-    let scope = Scope { template, pseudo, parameters, conditions, resources, imports, lookups };
-    let Some(resource) = template.resources.get(logical_id) else { return Ok(IndexMap::new()) };
-    match evaluate(&resource.properties["Parameters"], &scope, &template.properties_place(logical_id))? {
+    match known_property(parent, (parameters, pseudo, lookups), logical_id, "Parameters")? {
         Node::Map(passed) => Ok(passed),
         _ => Ok(IndexMap::new()),
     }
+}
+
+/// Returns the `TemplateURL` of each nested stack whose condition is true, by its logical id. Those that depend on resources or on
+/// other stacks are left out.
+///
+/// # Errors
+/// Returns the errors of the evaluation.
+pub fn template_urls(
+    parent: &Template,
+    (parameters, pseudo, lookups): (&BoundParameters, &PseudoParameters, &Lookups),
+) -> Result<IndexMap<String, String>> {
+    let template = &*parent.expand(parameters, pseudo)?;
+    let conditions = conditions(template, parameters, pseudo)?;
+    let mut urls = IndexMap::new();
+    for (logical_id, _) in template.active_resources(&conditions).filter(|(_, it)| it.type_name == NESTED) {
+        let url = known_property(template, (parameters, pseudo, lookups), logical_id, "TemplateURL")?;
+        urls.extend(url.as_plain().map(|url| (logical_id.to_owned(), url.to_owned())));
+    }
+    Ok(urls)
+}
+
+/// Evaluates a property of a resource as far as that is possible before the deploy.
+fn known_property(
+    template: &Template,
+    (parameters, pseudo, lookups): (&BoundParameters, &PseudoParameters, &Lookups),
+    logical_id: &str,
+    name: &str,
+) -> Result<Node> {
+    let template = &*template.expand(parameters, pseudo)?;
+    let conditions = &conditions(template, parameters, pseudo)?;
+    let (resources, imports) = (&UnknownResources, &UnknownImports);
+    let scope = Scope { template, pseudo, parameters, conditions, resources, imports, lookups };
+    let Some(resource) = template.resources.get(logical_id) else { return Ok(Node::NoValue) };
+    evaluate(&resource.properties[name], &scope, &template.properties_place(logical_id))
 }
 
 /// A template whose macros CloudFormation has to run.

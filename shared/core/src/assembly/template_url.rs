@@ -1,0 +1,91 @@
+//! The address of a template in S3, as the `TemplateURL` of a nested stack has it.
+//!
+//! Source: Amazon S3 User Guide, "Virtual hosting of general purpose buckets".
+
+use percent_encoding::percent_decode_str;
+
+use crate::error::{Code, Error, Result};
+use crate::name::Region;
+
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{url}")]
+pub struct TemplateUrl {
+    url: String,
+    pub bucket: String,
+    pub key: String,
+    pub version: Option<String>,
+    /// The region, if the host names it.
+    pub region: Option<Region>,
+}
+
+impl TemplateUrl {
+    /// # Errors
+    /// Returns `InvalidTemplate` for a URL that names no object in S3. CloudFormation refuses it too.
+    pub fn parse(url: &str) -> Result<Self> {
+        Self::of_s3(url).ok_or_else(|| {
+            // The query of a signed URL is a credential.
+            let address = url.split('?').next().unwrap_or_default();
+            Error::new(Code::InvalidTemplate, format!("the `TemplateURL` `{address}` is no address in S3"))
+                .hint("write `https://BUCKET.s3.REGION.amazonaws.com/KEY`, or use the class `NestedStack` of the CDK")
+        })
+    }
+
+    fn of_s3(url: &str) -> Option<Self> {
+        let (address, query) = url.split_once('?').unwrap_or((url, ""));
+        let rest = address.strip_prefix("https://").or_else(|| address.strip_prefix("http://"))?;
+        let (host, path) = rest.split_once('/')?;
+        let labels: Vec<&str> = host.split('.').collect();
+        // The name of a bucket may have such a label too.
+        let service = labels.iter().rposition(|label| *label == "s3" || label.starts_with("s3-"))?;
+        let (bucket, endpoint) = labels.split_at(service);
+        let mut labels = endpoint.iter().map(|label| label.strip_prefix("s3-").unwrap_or(label));
+        let is_region = |label: &&str| label.matches('-').count() >= 2;
+        let region: Option<Region> = labels.find(is_region).and_then(|label| label.parse().ok());
+        let suffix = region.as_ref().map_or("amazonaws.com", |region| region.partition().url_suffix);
+        if !host.ends_with(&format!(".{suffix}")) {
+            return None;
+        }
+        let (bucket, key) = match bucket {
+            [] => path.split_once('/').map(|(bucket, key)| (bucket.to_owned(), key))?,
+            labels => (labels.join("."), path),
+        };
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let version = query.split('&').find_map(|pair| pair.strip_prefix("versionId=")).map(decode);
+        let key = decode(&key.replace('+', " "));
+        (!bucket.is_empty() && !key.is_empty()).then(|| Self {
+            url: address.to_owned(),
+            bucket,
+            key,
+            version,
+            region,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_forms_of_addresses_are_read() {
+        for (url, expected) in [
+            ("https://s3.amazonaws.com/b/a/t.json", Some(("b", "a/t.json", None))),
+            ("https://b.s3.amazonaws.com/t%3D1+2.yaml", Some(("b", "t=1 2.yaml", None))),
+            ("https://my.s3.b.s3.eu-west-1.amazonaws.com/t", Some(("my.s3.b", "t", Some("eu-west-1")))),
+            ("https://s3-eu-west-1.amazonaws.com/b/t", Some(("b", "t", Some("eu-west-1")))),
+            ("https://b.s3.dualstack.us-east-2.amazonaws.com/t", Some(("b", "t", Some("us-east-2")))),
+            ("https://s3.cn-north-1.amazonaws.com.cn/b/t", Some(("b", "t", Some("cn-north-1")))),
+            ("https://s3.example.com/b/t", None),
+            ("https://s3.amazonaws.com/b", None),
+            ("template.json", None),
+        ] {
+            let found = TemplateUrl::parse(url).ok();
+            let parts = found
+                .as_ref()
+                .map(|it| (it.bucket.as_str(), it.key.as_str(), it.region.as_ref().map(Region::as_str)));
+            assert_eq!(parts, expected, "{url}");
+        }
+        let versioned = TemplateUrl::parse("https://b.s3.amazonaws.com/t?versionId=a%2Bb").unwrap();
+        assert_eq!(versioned.version.as_deref(), Some("a+b"));
+    }
+}
