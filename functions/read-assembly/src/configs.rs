@@ -48,7 +48,7 @@ impl Sources<'_> {
             reason: if stack.included_as_dependency { StackReason::Dependency } else { StackReason::Chosen },
             tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
             termination_protection: stack.termination_protection,
-            notification_arns: stack.notification_arns.clone(),
+            notification_arns: self.topics(stack),
             role: stack.role(self.allowed_roles),
             depends_on: stack.depends_on.clone(),
             adopted: self.adoption.stacks.get(&key).cloned(),
@@ -83,6 +83,17 @@ impl Sources<'_> {
             config.new_triggers = config.new_triggers.or_else(|| member.rollback_triggers.clone());
         }
         config
+    }
+
+    /// Returns the topics of a stack. As in CloudFormation, it keeps those that it has unless the app or the input names any.
+    fn topics(&self, stack: &SelectedStack) -> Vec<String> {
+        if stack.declares_topics || !stack.notification_arns.is_empty() {
+            return stack.notification_arns.clone();
+        }
+        let key = stack.key();
+        let record =
+            self.records.iter().find(|(known, _)| *known == key).and_then(|(_, record)| record.as_ref());
+        record.and_then(Record::deploy).unwrap_or_default().notification_arns
     }
 
     /// Returns the record of a stack that exists, and that the run has only because another one needs it. Its owner stays.

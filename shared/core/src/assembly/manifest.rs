@@ -80,6 +80,8 @@ pub struct StackArtifact {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
+    /// Whether the app says which topics are notified, if only that there are none.
+    pub declares_topics: bool,
     /// The role that CloudFormation would use (`cloudFormationExecutionRoleArn`). It contains placeholders.
     pub execution_role: Option<String>,
     /// The address to which the CDK CLI would upload the template (`stackTemplateAssetObjectUrl`). It
@@ -217,6 +219,7 @@ fn read_stack(id: &str, fields: &Fields<'_>, properties: &Fields<'_>, folder: &s
         tags: properties.text_map("tags")?,
         termination_protection: properties.flag("terminationProtection")?.unwrap_or(false),
         notification_arns: properties.texts("notificationArns")?,
+        declares_topics: properties.get("notificationArns").is_some(),
         execution_role: properties.owned_text("cloudFormationExecutionRoleArn")?,
         template_url: properties.owned_text("stackTemplateAssetObjectUrl")?,
         validate_on_synth: properties.flag("validateOnSynth")?.unwrap_or(false),

@@ -482,6 +482,7 @@ impl AssemblyReader {
             tags,
             termination_protection: artifact.termination_protection,
             notification_arns: artifact.notification_arns,
+            declares_topics: artifact.declares_topics,
             execution_role: artifact.execution_role,
             template_url: artifact.template_url,
             dependencies: to_deploy.dependencies,

@@ -58,6 +58,8 @@ pub struct SelectedStack {
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
     pub notification_arns: Vec<String>,
+    /// Whether the app says which topics are notified, if only that there are none.
+    pub declares_topics: bool,
     /// The role that CloudFormation would use. It contains placeholders.
     pub execution_role: Option<String>,
     /// The address to which the CDK CLI would upload the template. It contains placeholders.

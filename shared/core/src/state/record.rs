@@ -133,13 +133,15 @@ pub struct Deploy {
     #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
-    /// The digest of the revision that was published last. Only the record of a root has it. The next four
+    /// The digest of the revision that was published last. Only the record of a root has it. The next five
     /// fields are copies from the revision.
     pub revision: Option<Digest>,
     /// The parameter values, in stored form.
     pub parameters: Map<String, Value>,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
+    /// The topics that are notified of deploys.
+    pub notification_arns: Vec<String>,
     /// The role of the stack, if it is not that of cdkd (rule U9).
     pub role: Option<RoleArn>,
     pub attempt: Option<Attempt>,

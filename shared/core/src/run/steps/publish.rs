@@ -107,6 +107,7 @@ impl Evaluation {
                 parameters: tree.parameters(path, known)?.stored(),
                 tags: tree.tags(path, known)?,
                 termination_protection: root && bound.inputs.config.termination_protection,
+                notification_arns: config.map(|config| config.notification_arns.clone()).unwrap_or_default(),
                 role: if root { bound.inputs.config.role.clone() } else { None },
                 is_dissolving: root && bound.inputs.config.reason.leaves(),
                 app: config.and_then(|config| config.app.clone()),
