@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{Stack, World, says, world};
-use cdkd_test_support::Json;
+use cdkd_e2e::{App, Stack, World, says, setting, world};
+use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
+
+use crate::command::{folder, run, text};
 
 #[test]
 fn a_boolean_may_be_written_in_any_case() {
@@ -117,4 +119,118 @@ fn several_indexes_of_a_table_change_in_one_deploy_and_are_rolled_back() {
     let scan = world.aws.api().json(Json::DynamoDb, "Scan", &json!({ "TableName": "indexed" })).unwrap();
     assert_eq!(scan["Count"], 1);
     world.destroy("Indexed");
+}
+
+#[test]
+fn a_nested_template_in_s3_is_read_once_for_a_plan_and_kept_by_the_revision() {
+    let world = world();
+    let api = world.aws.api();
+    api.create_bucket("solutions-reference").unwrap();
+    let publish = |value: &str| {
+        let child = format!(
+            "Resources:\n  P:\n    Type: AWS::SSM::Parameter\n    Properties: {{Name: /solution, Type: String, Value: {value}}}\n"
+        );
+        api.put_object("solutions-reference", "v1/child.template", child.as_bytes()).unwrap();
+    };
+    let url = |file: &str| {
+        let bucket = json!({ "Fn::FindInMap": ["Source", "General", "Bucket"] });
+        json!({ "TemplateURL": { "Fn::Join": ["", ["https://", bucket, "-reference.s3.amazonaws.com/v1/", file]] } })
+    };
+    let app = |file: &str| {
+        let template = json!({
+            "Mappings": { "Source": { "General": { "Bucket": "solutions" } } },
+            "Conditions": { "No": { "Fn::Equals": ["a", "b"] } },
+            "Resources": {
+                "Child": { "Type": "AWS::CloudFormation::Stack", "Properties": url(file) },
+                "Unused": { "Type": "AWS::CloudFormation::Stack", "Condition": "No", "Properties": url("none") },
+            },
+        });
+        Stack::new("Solution", &template)
+    };
+    let value = || api.parameter("/solution").unwrap().unwrap()["Value"].clone();
+    says(&world.try_deploy(app("missing")).refused("InvalidTemplate"), &["v1/missing"]);
+
+    publish("planned");
+    let plan = world.deploy_with(app("child.template"), json!({ "options": { "dryRun": true } })).output();
+    publish("later");
+    world.run("cdkd-deploy", &json!({ "planId": plan["planId"] })).output();
+    assert_eq!(value(), "planned");
+    assert_eq!(
+        world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": ["Solution"] })).word(),
+        "unchanged"
+    );
+    world.deploy(app("child.template"));
+    assert_eq!(value(), "later");
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["Solution"] })).output();
+    assert_eq!(value(), "planned");
+    world.destroy("Solution");
+}
+
+#[test]
+fn a_stack_keeps_its_topics_until_a_deploy_names_others() {
+    let world = world();
+    let topics =
+        json!({ "Fn::Join": ["", ["topics:", { "Fn::Join": [",", { "Ref": "AWS::NotificationARNs" }] }]] });
+    let app = || Stack::with("Notified", &json!({ "P": setting(&topics) }));
+    let value = || {
+        let parameter = world.aws.api().parameter(&world.physical_id("Notified", "P"));
+        parameter.unwrap().unwrap()["Value"].clone()
+    };
+    let topic = "arn:aws:sns:us-east-1:123456789012:lenient-deploys";
+    world.aws.api().query(Query::Sns, "CreateTopic", &[("Name", "lenient-deploys")]).unwrap();
+    world.deploy_with(app(), json!({ "notificationArns": [topic] })).output();
+    assert_eq!(world.deploy(app()).word(), "unchanged");
+    assert_eq!(value(), format!("topics:{topic}"));
+    world.deploy(app().property("notificationArns", json!([])));
+    assert_eq!(value(), "topics:");
+    world.destroy("Notified");
+}
+
+#[test]
+fn a_mapping_file_may_have_construct_paths() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |construct: &str| {
+        let metadata = json!({ "aws:cdk:path": format!("ByPath/{construct}/Resource") });
+        let queue = json!({ "Type": "AWS::SQS::Queue", "Metadata": metadata });
+        App::from(Stack::with("ByPath", &json!({ format!("{construct}1A2B"): queue })))
+    };
+    world.deploy(app("Old"));
+    let url = world.physical_id("ByPath", "Old1A2B");
+    let renamed = folder(&world, "by-path", &app("New"));
+    let file = renamed.with_extension("json");
+    let deploy = |from: &str| {
+        let resources = json!({ from: "ByPath/New/Resource" });
+        let environment = json!({ "account": api.account(), "region": api.region(), "resources": resources });
+        std::fs::write(&file, json!({ "environments": [environment] }).to_string()).unwrap();
+        run(api, &["deploy", text(&renamed), "--moves", text(&file)])
+    };
+    deploy("ByPath/Odl/Resource").refuses("which is no resource that is deployed");
+    deploy("ByPath/Old/Resource").shows("ByPath");
+    assert_eq!(world.physical_id("ByPath", "New1A2B"), url);
+    assert!(api.queue(&url).unwrap().is_some());
+    deploy("ByPath/Old/Resource").shows("unchanged");
+    world.destroy("ByPath");
+}
+
+#[test]
+fn the_hint_for_a_plain_template_deploys_it() {
+    let world = world();
+    let api = world.aws.api();
+    let place = folder(&world, "plain-template", &Stack::with("Unused", &json!({})).into());
+    let template = place.join("template.yaml");
+    std::fs::write(&template, "Resources:\n  Q:\n    Type: AWS::SQS::Queue\n").unwrap();
+    let said = run(api, &["deploy", text(&template)]).refuses("is a template");
+    let manifest = said.lines().find_map(|line| line.get(line.find("{\"version\"")?..)).unwrap();
+    std::fs::write(place.join("manifest.json"), manifest.replace("MyStack", "PlainTemplate")).unwrap();
+    run(api, &["deploy", text(&place)]).shows("PlainTemplate");
+    assert_eq!(world.queues("PlainTemplate"), 1);
+
+    let listed: Value = serde_json::from_str(&run(api, &["ls", text(&place), "--json"]).shows("id")).unwrap();
+    assert_eq!([&listed[0]["id"], &listed[0]["name"]], ["PlainTemplate"; 2]);
+    assert_eq!(listed[0]["environment"]["name"], "aws://unknown-account/unknown-region");
+    run(api, &["rollback", "--force"]).refuses("deploy again");
+    run(api, &["validate"]).refuses("cdkdctl plan");
+    run(api, &["diagnose"]).refuses("cdkdctl logs");
+    world.destroy("PlainTemplate");
 }

@@ -6,15 +6,16 @@ use std::process::{Command, Stdio};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
-use cdkd_core::assembly::Request;
 use cdkd_core::assembly::accounts::{Accounts, split};
 use cdkd_core::assembly::manifest::{ArtifactKind, Manifest};
 use cdkd_core::assembly::path::resolve;
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use cdkd_core::assembly::tree::Assembly;
+use cdkd_core::assembly::{AssemblyReader, Request, Selection};
 use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::json::to_utf8;
 use clap::Args;
+use serde_json::json;
 
 use crate::Output;
 use crate::app_folder::{self, DEFAULT_OUTPUT, is_app};
@@ -58,9 +59,30 @@ fn is_assembly(path: &Path) -> bool {
         || path.is_file() && path.extension().is_some_and(|it| it.eq_ignore_ascii_case("zip"))
 }
 
+/// Says how to deploy a template that belongs to no app.
+fn refuse_template(path: &Path) -> Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let is_template = ["json", "yaml", "yml", "template"].iter().any(|known| extension == *known);
+    if !is_template || !path.is_file() || [CDK_JSON, "manifest.json"].contains(&name.as_ref()) {
+        return Ok(());
+    }
+    let stack = json!({
+        "type": "aws:cloudformation:stack",
+        "environment": "aws://unknown-account/unknown-region",
+        "properties": { "templateFile": name },
+    });
+    let manifest = json!({ "version": "36.0.0", "artifacts": { "MyStack": stack } });
+    let message = format!("`{}` is a template, and not an app or a cloud assembly", path.display());
+    Err(Error::of(Code::AppNotFound, message).hint(format!(
+        "put it into a folder with this `manifest.json`, in which `MyStack` is the name of the stack, and name that folder: {manifest}"
+    )))
+}
+
 impl App {
     /// Reads the arguments of a command. The first one may be an app or an assembly, and all others name stacks.
     pub fn find(names: &[String], options: &AppOptions) -> Result<Self> {
+        names.first().map_or(Ok(()), |first| refuse_template(first.as_ref()))?;
         let (path, stacks) = match names.split_first() {
             Some((first, stacks)) if is_app(first.as_ref()) || is_assembly(first.as_ref()) => {
                 (PathBuf::from(first), stacks)
@@ -227,6 +249,13 @@ impl App {
         split(&self.stacks_in(zip.as_ref()).ok()?, request, &|path| {
             self.document(zip.as_ref(), path).ok().flatten()
         })
+    }
+
+    /// Reads the stacks that a request selects, with their templates.
+    pub fn select(&self, request: Request) -> Result<Selection> {
+        let zip = self.zip()?;
+        let zip = zip.as_deref().map(ZipBytes::new).transpose()?;
+        Ok(AssemblyReader::read(request, |path| self.document(zip.as_ref(), path).ok().flatten())?)
     }
 
     /// Reads a document of an assembly that is a folder.

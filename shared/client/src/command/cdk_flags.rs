@@ -26,6 +26,7 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
     ("--concurrency", "publish-assets", Use::Ignored),
     ("--exclusively -e", "synth", Use::PassedOn),
     ("--region", "list synth", Use::PassedOn),
+    ("--force -f", "rollback", Use::Refused { unless: "false", instead: NOTHING_TO_ORPHAN }),
 ];
 
 const WITH_VALUE: &str = "--progress --asset-build-concurrency --change-set-name --toolkit-stack-name --context-lines \
@@ -35,6 +36,8 @@ const WITH_VALUE: &str = "--progress --asset-build-concurrency --change-set-name
 
 const NO_CHANGE_SETS: &str =
     "there are no change sets: `cdkdctl plan` prints an id, and `cdkdctl deploy --plan ID` executes it";
+const NOTHING_TO_ORPHAN: &str = "a failed rollback blocks no later deploy, so deploy again; \
+    `cdkdctl release STACK --resource PATH` stops managing a resource that cannot go back";
 const IN_SYNTH: &str = "run `cdk synth` with it and then name its folder: `cdkdctl deploy cdk.out`";
 
 /// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
@@ -114,6 +117,8 @@ const COMMANDS: &[(&str, &str)] = &[
         "init acknowledge ack notices flags metadata docs doc",
         "run it with `cdk`: it does not concern what is deployed",
     ),
+    ("validate", "`cdkdctl plan` runs the validations of the app, and says what AWS would refuse"),
+    ("diagnose", "`cdkdctl runs` lists the runs, and `cdkdctl logs RUN` says why one has failed"),
     ("migrate", "run it with `cdk` to write the app, and take over its stacks with `cdkdctl adopt`"),
 ];
 

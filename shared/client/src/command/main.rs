@@ -22,6 +22,7 @@ mod installation;
 mod interrupt;
 mod local;
 mod merge;
+mod moves;
 mod outputs;
 mod plan;
 mod print;

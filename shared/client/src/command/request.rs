@@ -9,7 +9,6 @@ use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
 use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
-use cdkd_core::input::moves::MoveResources;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::input::triggers::RollbackTriggers;
 use clap::Args;
@@ -20,10 +19,10 @@ use crate::accounts::{Installations, check_input};
 use crate::app::App;
 use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
-use crate::settings::{Settings, read_json, unusable};
+use crate::settings::Settings;
 use crate::synthesis::Synthesis;
 use crate::terminal::Terminal;
-use crate::{Output, assignment, cdk_flags, print, show};
+use crate::{Output, assignment, cdk_flags, moves, print, show};
 
 /// Where those upload who may only plan. A deploy takes an upload from there only by the id of its plan.
 const ONLY_PLANS: &str = "plans/";
@@ -218,7 +217,7 @@ impl PlanArguments {
         let mut input = StartDeploy {
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             parameters: by_name(&self.parameters),
-            move_resources: moves(&self.moves)?,
+            move_resources: moves::read(&self.moves)?,
             recreate: [&self.recreate[..], &self.recreate_via_cc_api, &self.recreate_via_sdk_provider]
                 .concat(),
             allow_data_loss: self.allow_data_loss.clone(),
@@ -248,6 +247,13 @@ impl PlanArguments {
             request.input.app_name =
                 self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
             request.input.commit = app.commit();
+            let all_stacks =
+                assembly::Request { stacks: Vec::new(), ..selection(&request.input, &request.client)? };
+            if let Some(listed) =
+                request.input.move_resources.as_mut().filter(|listed| moves::has_paths(listed))
+            {
+                Box::pin(moves::resolve_paths(listed, &app.select(all_stacks)?, &request.client)).await?;
+            }
         }
         Ok(request)
     }
@@ -328,20 +334,6 @@ fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> 
         parameters: StackValues::read("parameters", &input.parameters)?,
         publish_only: input.options.publish_only,
     })
-}
-
-/// Combines the values of `--moves`.
-pub fn moves(given: &[String]) -> Result<Option<MoveResources>> {
-    let mut all =
-        MoveResources { auto: given.iter().any(|value| value == "auto"), ..MoveResources::default() };
-    for file in given.iter().filter(|value| *value != "auto").map(Path::new) {
-        let form = r#"it must have the form {"environments": [{"account", "region", "resources": {"Stack.OldId": "Stack.NewId"}}]}"#;
-        let listed: MoveResources =
-            serde_json::from_value(read_json(file)?).map_err(|_| unusable(file, form))?;
-        all.auto |= listed.auto;
-        all.environments.extend(listed.environments);
-    }
-    Ok((all != MoveResources::default()).then_some(all))
 }
 
 impl Request {

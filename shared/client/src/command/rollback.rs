@@ -14,10 +14,10 @@ use crate::account::connect;
 use crate::app::{App, AppOptions};
 use crate::app_folder::is_app;
 use crate::approve::{Approver, deploy, level};
-use crate::request::{Request, by_name, moves, of_stack, parameter};
+use crate::request::{Request, by_name, of_stack, parameter};
 use crate::settings::Settings;
 use crate::terminal::Terminal;
-use crate::{Output, show};
+use crate::{Output, moves, show};
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
@@ -82,7 +82,7 @@ impl Rollback {
             region: self.region.clone(),
             parameters: by_name(&self.parameters),
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
-            move_resources: moves(&self.moves)?,
+            move_resources: moves::read(&self.moves)?,
             allow_data_loss: self.allow_data_loss.clone(),
             ..StartDeploy::default()
         };

@@ -6,6 +6,7 @@ use cdkd_client::{Client, DeployedResource, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::choice::with_dependencies;
 use cdkd_core::assembly::glob::glob_matches;
+use cdkd_core::assembly::manifest::Environment;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
 use cdkd_core::name::RecordKey;
@@ -63,8 +64,10 @@ impl List {
             listed.into_iter().filter_map(|n| assembly.stacks.get(n))
         {
             let (path, name, place) = (&artifact.display_name, &artifact.name, &artifact.environment);
-            let mut row =
-                json!({ "path": path, "stack": name, "account": place.account, "region": place.region });
+            let mut row = json!({
+                "path": path, "stack": name, "account": place.account, "region": place.region,
+                "id": path, "name": name, "environment": environment_of_cdk(place),
+            });
             let mut line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
             if self.long {
                 let [account, region] =
@@ -87,6 +90,13 @@ impl List {
         }
         Ok(())
     }
+}
+
+/// Returns an environment as `cdk ls --long` prints it.
+fn environment_of_cdk(environment: &Environment) -> Value {
+    let account = environment.account.as_deref().unwrap_or("unknown-account");
+    let region = environment.region.as_deref().unwrap_or("unknown-region");
+    json!({ "account": account, "region": region, "name": format!("aws://{account}/{region}") })
 }
 
 /// Returns the indices of the stacks that `find` has for the patterns. Each pattern has to match one at least.
