@@ -9,14 +9,15 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, cloudcontrol, cloudformation, code_updates, codebuild, definitions, durations, ec2, ecr, events,
-                   exports, expressions, function_logs, functions, guardrails, handler_roles, iam, kms, lambda_versions,
-                   lingering, macros, provisioners, quotas, rds, recent, rest_apis, signatures,
+    from . import (admin, alarms, cloudcontrol, cloudformation, code_updates, codebuild, definitions, durations, ec2, ecr,
+                   events, exports, expressions, function_logs, functions, guardrails, handler_roles, iam, invented_types, kms,
+                   lambda_versions, lingering, macros, provisioners, quotas, rds, recent, rest_apis, signatures,
                    rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
-                   stack_outputs, sts, waits)
+                   stack_outputs, stack_parameters, sts, waits)
 
     speed.install()
     provisioners.install()
+    alarms.install()
     function_logs.install()
     functions.install()
     runtimes.install()
@@ -39,8 +40,10 @@ def install() -> None:
     sts.install()
     cloudformation.install()
     macros.install()
+    invented_types.install()
     exports.install()
     stack_outputs.install()
+    stack_parameters.install()
     stack_policy.install()
     rollback_triggers.install()
     codebuild.install()

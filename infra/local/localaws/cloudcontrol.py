@@ -79,11 +79,23 @@ def _record_of_cloudformation(type_name: str, identifier: str) -> dict[str, Any]
 
     for stack in list(_stacks.values()):
         for logical_id, resource in stack.get("_resources", {}).items():
-            if (resource.get("ResourceType"), resource.get("PhysicalResourceId")) == (type_name, identifier):
-                return {"TypeName": type_name, "Identifier": identifier, "PhysicalId": identifier,
-                        "LogicalId": logical_id, "DesiredState": resource.get("Properties") or {},
-                        "Attributes": resource.get("Attributes") or {}, "Properties": "{}"}
+            record = record_of_resource(logical_id, resource) if resource.get("ResourceType") == type_name else None
+            if record and identifier in (record["Identifier"], record["PhysicalId"]):
+                return {**record, "Identifier": identifier}
     return None
+
+
+def record_of_resource(logical_id: str, resource: dict[str, Any]) -> dict[str, Any] | None:
+    """Returns the record of a resource of a stack, or None if its type has no schema."""
+    schema = schemas.load(resource["ResourceType"])
+    if schema is None or not resource.get("PhysicalResourceId"):
+        return None
+    record = {"TypeName": schema.type_name, "PhysicalId": resource["PhysicalResourceId"], "LogicalId": logical_id,
+              "DesiredState": resource.get("Properties") or {}, "Attributes": resource.get("Attributes") or {},
+              "Properties": "{}"}
+    if target := record["DesiredState"].get("ScalingTargetId"):  # It is `resource|dimension|namespace`.
+        record["Attributes"] = {**record["Attributes"], "ScalableDimension": target.split("|")[-2]}
+    return {**record, "Identifier": schema.identifier(_stored_model(schema, record)) or record["PhysicalId"]}
 
 
 def _save_record(record: dict[str, Any]) -> None:
@@ -177,9 +189,7 @@ def _checked_schema(data: dict[str, Any], action: str) -> Schema:
 
 
 def _is_supported(type_name: str) -> bool:
-    from ministack.services.cloudformation import provisioners
-
-    return type_name in provisioners._RESOURCE_HANDLERS or admin.settings.generic_types
+    return _handlers(type_name) is not None or admin.settings.generic_types
 
 
 def _check_role(arn: str | None) -> None:
@@ -653,7 +663,8 @@ def _refuse_immutable_changes(schema: Schema, current: Model, patched: Model, da
 def _handlers(type_name: str) -> dict[str, Any] | None:
     from ministack.services.cloudformation import provisioners
 
-    return provisioners._RESOURCE_HANDLERS.get(type_name)
+    handlers = provisioners._RESOURCE_HANDLERS.get(type_name)
+    return None if handlers is None or handlers.get("is_invented") else handlers
 
 
 @contextlib.contextmanager

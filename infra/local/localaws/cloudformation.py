@@ -66,13 +66,25 @@ def _with_joined(value: Any, parameters: dict[str, Any]) -> Any:
     return separator.join(text(items).split(",") if isinstance(items, dict) else map(text, items))
 
 
+def _with_mapped(value: Any, mappings: dict[str, Any]) -> Any:
+    """Replaces each Fn::FindInMap with literal arguments in a condition by its result."""
+    if isinstance(value, list):
+        return [_with_mapped(item, mappings) for item in value]
+    if not isinstance(value, dict):
+        return value
+    arguments = value.get("Fn::FindInMap")
+    if isinstance(arguments, list) and len(arguments) == 3 and all(isinstance(item, str) for item in arguments):
+        return mappings[arguments[0]][arguments[1]][arguments[2]]
+    return {key: _with_mapped(item, mappings) for key, item in value.items()}
+
+
 def _join_in_conditions() -> None:
     from ministack.services.cloudformation import changesets, engine, handlers, stacks
 
     original = engine._evaluate_conditions
 
     def evaluate(template: dict[str, Any], parameters: dict[str, Any]) -> dict[str, bool]:
-        conditions = _with_joined(template.get("Conditions", {}), parameters)
+        conditions = _with_joined(_with_mapped(template.get("Conditions", {}), template.get("Mappings", {})), parameters)
         return original({**template, "Conditions": conditions}, parameters)
 
     for module in (changesets, engine, handlers, stacks):
@@ -142,23 +154,25 @@ def _refuse_wrong_values() -> None:
         module._parse_template = parse
 
 
+def importer(schema: schemas.Schema) -> Any:
+    """Returns the handler with which CloudFormation imports resources of a type."""
+    from . import cloudcontrol
+
+    def import_resource(identifier: dict[str, str]) -> tuple[str, dict[str, Any]]:
+        values = [identifier.get("/".join(path), "") for path in schema.primary]
+        record = cloudcontrol._find_record(schema.type_name, "|".join(values))
+        if record:
+            return record["PhysicalId"], record["Attributes"]
+        # The resource was created through the API of its service.
+        model = cloudcontrol._full_model(schema, "|".join(values)) or {}
+        return values[-1], {name: value for name, value in model.items() if (name,) in schema.read_only}
+
+    return import_resource
+
+
 def _import_all_types() -> None:
     """Lets CloudFormation import resources of all types that Cloud Control can read. ministack knows some of them."""
     from ministack.services.cloudformation import provisioners
-
-    from . import cloudcontrol
-
-    def importer(schema: schemas.Schema) -> Any:
-        def import_resource(identifier: dict[str, str]) -> tuple[str, dict[str, Any]]:
-            values = [identifier["/".join(path)] for path in schema.primary]
-            record = cloudcontrol._find_record(schema.type_name, "|".join(values))
-            if record:
-                return record["PhysicalId"], record["Attributes"]
-            # The resource was created through the API of its service.
-            model = cloudcontrol._full_model(schema, "|".join(values)) or {}
-            return values[-1], {name: value for name, value in model.items() if (name,) in schema.read_only}
-
-        return import_resource
 
     for name, handlers in provisioners._RESOURCE_HANDLERS.items():
         schema = schemas.load(name) if "import" not in handlers else None

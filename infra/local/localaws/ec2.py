@@ -74,6 +74,30 @@ def _missing_entry(number: str) -> Any:
                   400)
 
 
+def _network_acl_entry() -> dict[str, Callable[..., Any]]:
+    """Returns the handlers for `AWS::EC2::NetworkAclEntry`, whose physical id CloudFormation makes up."""
+    from ministack.services import ec2
+
+    def call(action: str, entry: Parameters) -> None:
+        flat = {"Egress": False, **{name: value for name, value in entry.items() if not isinstance(value, dict)}}
+        for name in ("Icmp", "PortRange"):
+            flat.update({f"{name}.{part}": value for part, value in entry.get(name, {}).items()})
+        request = {name: [str(value).lower() if isinstance(value, bool) else str(value)] for name, value in flat.items()}
+        status, _, body = ec2._ACTION_MAP[action](request)
+        if status >= 400 and action != "DeleteNetworkAclEntry":
+            raise ValueError(body.decode())
+
+    def create(logical_id: str, entry: Parameters, stack: str) -> tuple[str, dict[str, Any]]:
+        call("CreateNetworkAclEntry", entry)
+        return f"{stack}-{logical_id}", {}
+
+    def update(physical_id: str, _: Parameters, entry: Parameters, __: str) -> tuple[str, dict[str, Any]]:
+        call("ReplaceNetworkAclEntry", entry)
+        return physical_id, {}
+
+    return {"create": create, "update": update, "delete": lambda _, entry: call("DeleteNetworkAclEntry", entry)}
+
+
 def _network_acl() -> dict[str, Callable[..., Any]]:
     """Returns the handlers for `AWS::EC2::NetworkAcl`."""
     from ministack.services import ec2
@@ -194,6 +218,7 @@ def install() -> None:
     from ministack.services import ec2
     from ministack.services.cloudformation import provisioners
 
+    provisioners._RESOURCE_HANDLERS["AWS::EC2::NetworkAclEntry"] = _network_acl_entry()
     provisioners._RESOURCE_HANDLERS["AWS::EC2::NetworkAcl"] = _network_acl()
     provisioners._RESOURCE_HANDLERS["AWS::EC2::EIP"] = _address()
     provisioners._RESOURCE_HANDLERS["AWS::EC2::Volume"] = _volume()

@@ -209,6 +209,21 @@ def _refuse_to_delete_full_buckets(handlers: dict[str, Any]) -> None:
     handlers["delete"] = delete_if_empty
 
 
+def _refuse_to_delete_protected_tables(handlers: dict[str, Any]) -> None:
+    """Source: Amazon DynamoDB Developer Guide, "Using deletion protection"."""
+    from ministack.services import dynamodb
+
+    delete = handlers["delete"]
+
+    def delete_unless_protected(name: str, properties: Properties) -> None:
+        if str((dynamodb._tables.get(name) or {}).get("DeletionProtectionEnabled")).lower() == "true":
+            raise Refused("InvalidRequest", "Resource cannot be deleted as it is currently protected against deletion. "
+                          "Disable deletion protection first. (Service: DynamoDb, Status Code: 400)")
+        delete(name, properties)
+
+    handlers["delete"] = delete_unless_protected
+
+
 def _check_before_create(handlers: dict[str, Any], check: Callable[[Properties], None]) -> None:
     """Calls ``check(properties)`` before each create of a type. The check can refuse what AWS would refuse."""
     create = handlers["create"]
@@ -297,6 +312,31 @@ def _check_rule(properties: Properties) -> None:
         error = eventbridge._validate_target_arn(target)
         if error:
             raise Refused("InvalidRequest", json.loads(error[2])["message"])
+
+
+def _correct_references(handlers: dict[str, Any], reference: Callable[[str, Properties], str],
+                        own: Callable[[str], str]) -> None:
+    """Lets `Ref` return in a stack what it returns in AWS. `reference` makes that of ministack's id, and `own` the reverse."""
+    create, update, delete = handlers["create"], handlers["update"], handlers["delete"]
+
+    def corrected(made: tuple[str, Any], properties: Properties, stack: str) -> tuple[str, Any]:
+        return made if stack == "cloudcontrol" else (reference(made[0], properties), made[1])
+
+    handlers.update(
+        create=lambda logical_id, new, stack: corrected(create(logical_id, new, stack), new, stack),
+        update=lambda known, old, new, stack, *rest: corrected(update(own(known), old, new, stack, *rest), new, stack),
+        delete=lambda known, properties: delete(own(known), properties))
+
+
+def _rule_with_bus(name: str, properties: Properties) -> str:
+    bus = properties.get("EventBusName", "default").rsplit("event-bus/", 1)[-1]
+    return name if bus == "default" else f"{bus}|{name}"
+
+
+def _arn_of_profile(name: str) -> str:
+    from ministack.services import iam
+
+    return iam._instance_profiles.get(name, {}).get("Arn", name)
 
 
 def _check_schedule(properties: Properties) -> None:
@@ -458,6 +498,7 @@ def install() -> None:
     })
     _apply_afterwards(handlers["AWS::S3::Bucket"], _apply_bucket)
     _refuse_to_delete_full_buckets(handlers["AWS::S3::Bucket"])
+    _refuse_to_delete_protected_tables(handlers["AWS::DynamoDB::Table"])
     _apply_afterwards(handlers["AWS::SNS::Topic"], _apply_topic)
     _apply_afterwards(handlers["AWS::IAM::Role"], _apply_role)
     _refuse_malformed_policies(handlers["AWS::IAM::Role"])
@@ -470,4 +511,6 @@ def install() -> None:
     _check_before_create(handlers["AWS::SNS::Subscription"], _check_subscription)
     _apply_afterwards(handlers["AWS::SNS::Subscription"], _apply_subscription)
     _check_before_create(handlers["AWS::Events::Rule"], _check_rule)
+    _correct_references(handlers["AWS::Events::Rule"], _rule_with_bus, lambda known: known.rsplit("|", 1)[-1])
+    _correct_references(handlers["AWS::IAM::InstanceProfile"], lambda arn, _: arn.rsplit("/", 1)[-1], _arn_of_profile)
     _check_before_create(handlers["AWS::Scheduler::Schedule"], _check_schedule)

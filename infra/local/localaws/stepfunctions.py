@@ -765,7 +765,9 @@ def definition_problem(text: Any) -> str | None:
         return "SCHEMA_VALIDATION_FAILED: the definition is longer than 1 MiB"
     # Step Functions accepts 2 for 2.0, and expressions in some places where statelint demands literals.
     config = Config(ignored_problem_types={ProblemType.FLOAT, ProblemType.URI})
-    problems = [one for one in Linter.validate(definition, config) if not _FALSE_PROBLEM.search(one)]
+    # It also accepts `-` and `$` in the names of a path, as in `$.detail-type` of each event of EventBridge.
+    plain = json.loads(re.sub(r'"\$\.[\w.$-]+"', lambda path: "\"$" + re.sub("[$-]", "x", path.group()[2:]), text))
+    problems = [one for one in Linter.validate(plain, config) if not _FALSE_PROBLEM.search(one)]
     if problems:
         return "SCHEMA_VALIDATION_FAILED: " + "; ".join(problems)
     if re.search(r"\{%(?:(?!%\}).)*\$eval\s*\(", text, re.DOTALL):
