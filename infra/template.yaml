@@ -894,6 +894,21 @@ Resources:
                 Effect: Allow
                 Action: [s3:GetObject, s3:PutObject]
                 Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/runs/*"
+              - Sid: Buckets
+                Effect: Allow
+                Action: s3:ListBucket
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}"
+                  - !Sub
+                    - arn:${AWS::Partition}:s3:::${Bucket}
+                    - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
+              # CloudFormation gives up only what is on record, and keeps the resources that have to remain.
+              - Sid: Records
+                Effect: Allow
+                Action: s3:GetObject
+                Resource: !Sub
+                  - arn:${AWS::Partition}:s3:::${Bucket}/${StatePrefix}/*
+                  - Bucket: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
               # The update only sets the policies of resources, and the stack is deleted without any of them. So nothing but
               # CloudFormation is called.
               - Sid: Stacks
@@ -1569,6 +1584,11 @@ Resources:
                 Effect: Allow
                 Action: iam:PassRole
                 Resource: !GetAtt ExecRole.Arn
+              # An adoption also reads the resources that Cloud Control does not find.
+              - Sid: Services
+                Effect: Allow
+                Action: [codebuild:BatchGetProjects, scheduler:GetSchedule]
+                Resource: "*"
               - Sid: Alarms
                 Effect: Allow
                 Action: cloudwatch:DescribeAlarms

@@ -34,10 +34,10 @@ steps:
   Output: {notices: $answer.notices, warnings: $answer.warnings}
 - What is to be done?: A dry run only plans, and the input may ask to publish only
   choose:
+    $count($cloudFormationStacks) > 0: Survey resources
     $run.dryRun: Plan
     $count($publish) > 0: Publish assets
     $publishOnly: Published assets
-    $count($cloudFormationStacks) > 0: Plan adoption
     $mayAllBeUnchanged: Check for changes
     else: Lock stacks
 - Plan: "Dry run: says what a deploy would do. No lock, nothing recorded"
@@ -61,12 +61,19 @@ steps:
   Assign: {run: $answer.run, rows: "[$answer.unchanged]"}
 - Is everything unchanged?: Then no stack has to be locked
   choose: {$count($rows) > 0: Finish, else: Lock stacks}
+- Survey resources: Reads every resource of the adopted stacks, and finds the attributes that only CloudFormation knows
+  call: resolve survey
+  Assign: {run: $answer.run}
+  Output: {done: $answer.done}
+- All surveyed?: An invocation that ran out of time says so; the next goes on where it stood
+  choose: {$not($input.done): Survey resources, $run.dryRun: Plan, else: Plan adoption}
 - Plan adoption: Refuses stacks that cdkd cannot take over, before CloudFormation gives anything up
   call: resolve adopt
 - Retain in CloudFormation: Before cdkd records the resources of adopted stacks, CloudFormation must not change or delete them
   call: adopt retain
   payload: {run: $run, stacks: $cloudFormationStacks}
-  Output: $answer
+  Assign: {run: $answer.run}
+  Output: {status: $answer.status}
 - Retained?: An invocation that ran out of time says so; the next goes on where it stood
   choose: {$input.status = 'more': Retain in CloudFormation, else: Lock stacks}
 

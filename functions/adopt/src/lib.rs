@@ -2,8 +2,8 @@
 //!
 //! | payload | does |
 //! |---|---|
-//! | `{action: "retain", run, stacks}` | makes CloudFormation retain the resources of the stacks, and forbids it to update them; afterwards cdkd puts them on record |
-//! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one whose outputs others use becomes a proxy stack |
+//! | `{action: "retain", run, stacks}` | makes CloudFormation retain the resources of the stacks, learns the attributes that only it knows, and forbids it to update them; afterwards cdkd puts them on record |
+//! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one with outputs in use or with remaining resources becomes a proxy stack |
 //!
 //! A run can die between any two requests. The next adoption of the stacks continues from there.
 
@@ -11,9 +11,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cdkd_aws::edge::{parse_payload, respond};
-use cdkd_aws::providers::adoption::StackProgress;
+use cdkd_aws::providers::adoption::{Retention, StackProgress};
+use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_aws::{Invocation, system};
+use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
+use cdkd_core::run::documents::adoption::{Survey, how_to_undo};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -41,6 +44,8 @@ enum Action {
 #[derive(Serialize)]
 struct Response {
     status: Status,
+    /// The run, with the digests of its new documents.
+    run: Run,
 }
 
 #[derive(Serialize)]
@@ -53,21 +58,52 @@ enum Status {
 
 /// See `docs/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let Payload { action, run, mut stacks } = parse_payload(payload, "adopt")?;
+    let Payload { action, run, stacks } = parse_payload(payload, "adopt")?;
+    let way_back = way_back(&stacks);
+    let response = match action {
+        Action::Retain => Box::pin(retain_all(&invocation, &run, stacks)).await,
+        Action::Delete => Box::pin(delete_all(&invocation, run, stacks)).await,
+    };
+    respond(&response.map_err(|error| {
+        let way_on = error.hint_text().unwrap_or("start the adoption again").to_owned();
+        error.hint(format!("{way_on}; {way_back}"))
+    })?)
+}
+
+fn way_back(stacks: &[StackTreeIds]) -> String {
+    let names: Vec<&str> = stacks.iter().filter_map(|stack| Some(stack_name(stack.ids.first()?))).collect();
+    let region = stacks.first().map(|stack| stack.region.as_str()).unwrap_or_default();
+    how_to_undo(&names.join(" "), region)
+}
+
+async fn retain_all(invocation: &Invocation, run: &Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
+    let survey = invocation.runs.documents(run).read_if_written::<Survey>().await?.unwrap_or_default();
+    let mut retention = Retention::new(&invocation.cloudformation, run, &survey).await?;
+    let status = until_done(invocation, stacks, async |stack| retention.advance(stack).await).await?;
+    Ok(Response { status, run: retention.save().await? })
+}
+
+async fn delete_all(invocation: &Invocation, run: Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
     // The stacks that this invocation has updated.
     let mut updated = BTreeSet::new();
+    let status =
+        until_done(invocation, stacks, async |stack| delete(invocation, &run, stack, &mut updated).await)
+            .await?;
+    Ok(Response { status, run })
+}
+
+/// Takes steps with each stack until all are done, or the time of the invocation is up.
+async fn until_done(
+    invocation: &Invocation,
+    mut stacks: Vec<StackTreeIds>,
+    mut step: impl AsyncFnMut(&StackTreeIds) -> Result<StackProgress>,
+) -> Result<Status> {
     let mut was_refused = false;
-    while !stacks.is_empty() {
+    loop {
         let count = stacks.len();
         let (mut left, mut refusals) = (Vec::new(), Vec::new());
         for stack in stacks {
-            let progress = match action {
-                Action::Retain => {
-                    invocation.cloudformation.retain_resources(&run, &stack, &mut updated).await?
-                }
-                Action::Delete => delete(&invocation, &run, &stack, &mut updated).await?,
-            };
-            match progress {
+            match step(&stack).await? {
                 StackProgress::Done => continue,
                 StackProgress::UnderWay => {}
                 StackProgress::Imported(refusal) => refusals.push(refusal),
@@ -75,6 +111,9 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             left.push(stack);
         }
         stacks = left;
+        if stacks.is_empty() {
+            return Ok(Status::Done);
+        }
         // Stacks that import from each other are deleted in several rounds. If all are refused twice, others import from them.
         let is_refused = refusals.len() == count;
         if is_refused && was_refused {
@@ -86,14 +125,11 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
                 .hint("cdkd manages the resources already; adopt the stacks that import from them, too"));
         }
         was_refused = is_refused;
-        if !stacks.is_empty() {
-            if invocation.left(MARGIN) < INTERVAL {
-                return respond(&Response { status: Status::More });
-            }
-            system::sleep(INTERVAL).await;
+        if invocation.left(MARGIN) < INTERVAL {
+            return Ok(Status::More);
         }
+        system::sleep(INTERVAL).await;
     }
-    respond(&Response { status: Status::Done })
 }
 
 /// Deletes a stack and then its nested stacks, which it retains like its other resources.
@@ -103,12 +139,15 @@ async fn delete(
     stack: &StackTreeIds,
     updated: &mut BTreeSet<String>,
 ) -> Result<StackProgress> {
+    let Some(root) = stack.ids.first() else { return Ok(StackProgress::Done) };
+    let key = RecordKey::new(stack_name(root).parse()?, stack.region.clone());
+    let record = invocation.state.records().tree(&key, &[]).await?.merged();
     let mut refusals = Vec::new();
     for (number, id) in stack.ids.iter().enumerate() {
         let kept_outputs = if number == 0 { stack.kept_outputs.as_slice() } else { &[] };
         match invocation
             .cloudformation
-            .delete_retaining_stack(run, (&stack.region, id), kept_outputs, updated)
+            .delete_retaining_stack(run, (&stack.region, id), (record.as_ref(), kept_outputs), updated)
             .await?
         {
             StackProgress::Done => {}

@@ -29,8 +29,9 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::{CaughtError, parse_payload, respond};
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
-use cdkd_core::lifecycle::{DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
+use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::TimeBudget;
+use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::role;
 use cdkd_core::run::planning::stack::PlannedStack;
@@ -275,7 +276,11 @@ async fn apply(
 ) -> Result<Worked> {
     let (exports, Session { key, found, .. }) = (&host.exports, host.exports.session);
     let (planned, deploy) = (planned(host, config, stack).await?, config.deploy()?);
-    let options = options_of(exports.session, config)?;
+    let Session { invocation, run, .. } = exports.session;
+    let probed = invocation.runs.documents(run).read_if_written::<ProbedAttributes>().await?;
+    let adoption =
+        deploy.stack(key)?.adopted.as_ref().map(|stack| Adoption { stack, probed: probed.as_deref() });
+    let options = DeployOptions { adoption, ..options_of(exports.session, config)? };
     let (tree, plan) = (planned.tree()?, &planned.plan);
     let applied = Box::pin(engine.apply(&tree, plan, &options));
     let Some(proxy) = &plan.proxy else { return applied.await };
@@ -323,7 +328,7 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
         rollback: deploy.options.rollback,
         wait: deploy.options.wait,
         reads_from_run: config.reads_from_run(key),
-        existing: &deploy.stack(key)?.existing,
+        adoption: None,
         restoration: deploy.stack(key)?.restoration.as_ref(),
         undo: found.undo.as_ref(),
     })

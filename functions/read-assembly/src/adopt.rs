@@ -5,20 +5,22 @@ use std::time::Duration;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
-use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
+use cdkd_aws::tasks::{UNLIMITED, concurrently};
 use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
 use cdkd_core::references::proxy;
 use cdkd_core::run::Run;
+use cdkd_core::run::documents::adoption::list_obstacles;
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::run::planning::proxy::secret_in_use;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::Template;
 use cdkd_core::template::account_readers::{READ_BY_OTHERS, has_reader_role};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::text::several;
+use cdkd_core::{Code, Error, Kind, Result};
 use serde_json::json;
 
 use crate::write_assembly;
@@ -31,6 +33,8 @@ pub(crate) struct Adoption {
     /// All stacks that CloudFormation has to delete. An earlier run may have put some of them on record.
     pub cloudformation_stacks: Vec<StackTreeIds>,
     pub warnings: Vec<String>,
+    /// Only in a dry run: the reasons for which the adoption would be refused.
+    pub obstacles: Vec<Error>,
 }
 
 /// Finds the stacks. Returns them with the place of an assembly that has those which are not on record.
@@ -43,13 +47,12 @@ pub(crate) async fn read_stacks(
     let read = input.stacks.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
         let found = read_stack(invocation, &key).await?;
-        if let Found::ToAdopt(stack) = &found {
-            let given = input.parameters.of([name; 3]);
-            check_parameters(stack, &key, |parameter| given.contains_key(parameter))?;
-        }
         Ok::<_, Error>((key, found))
     });
-    let found = try_concurrently(UNLIMITED, read).await?;
+    let (mut stacks, mut adoption, mut found) = (BTreeMap::new(), Adoption::default(), Vec::new());
+    for result in concurrently(UNLIMITED, read).await {
+        found.extend(adoption.note(result)?);
+    }
     // These stacks are gone from CloudFormation when the run has ended, so what they import or read does not count.
     let all_ids: Vec<String> = found.iter().flat_map(|(_, found)| found.ids()).collect();
     let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
@@ -60,39 +63,25 @@ pub(crate) async fn read_stacks(
     } else {
         ReaderSearch::default()
     };
-    let (mut stacks, mut adoption) = (BTreeMap::new(), Adoption::default());
     for (key, found) in found {
         let ids = found.ids();
         let (last_update, kept_outputs) = match found {
             Found::ToAdopt(mut stack) => {
-                let in_use = outputs_in_use(invocation, &key, &stack, &adopted).await?;
-                let read = search.outputs_of(&key, &stack)?;
-                stack.note_cloudformation();
-                if !read.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
-                    stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
-                }
-                adoption.warnings.extend(proxy_warning(&key, &in_use));
-                adoption.warnings.extend(read.warnings);
-                let kept_outputs = Vec::from_iter(&in_use | &read.names);
-                if let Some(name) = kept_outputs.iter().find(|name| may_have_secret(&stack, name)) {
-                    return Err(secret_in_use(&key.to_string(), name));
-                }
+                stack.restore_texts(&input.texts);
+                let given = input.parameters.of([key.stack.as_str(); 3]);
+                adoption.note(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
+                let in_use = adoption.note(outputs_in_use(invocation, &key, &stack, &adopted).await)?;
+                let kept_outputs = adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &search)?;
                 let last_update = stack.last_update;
-                adoption.stacks.insert(
-                    key.clone(),
-                    AdoptedStack {
-                        kept_outputs: kept_outputs.clone(),
-                        read_outputs: read.names,
-                        ..stack.adopted()
-                    },
-                );
                 stacks.insert(key, *stack);
                 (Some(last_update), kept_outputs)
             }
             Found::OnRecord { record, mut outputs, .. } => {
-                let kept_outputs = outputs_to_keep(invocation, &key, &record, &adopted).await?;
+                let kept_outputs =
+                    adoption.note(outputs_to_keep(invocation, &key, &record, &adopted).await)?;
+                let kept_outputs = kept_outputs.unwrap_or_default();
                 outputs.retain(|name| !kept_outputs.contains(name));
-                search.check_unread(&key, &outputs)?;
+                adoption.note(search.check_unread(&key, &outputs))?;
                 (None, kept_outputs)
             }
         };
@@ -103,8 +92,77 @@ pub(crate) async fn read_stacks(
             kept_outputs,
         });
     }
+    // A dry run goes on, so that it also lists the obstacles that only a plan shows.
+    if !run.dry_run || stacks.is_empty() {
+        list_obstacles(std::mem::take(&mut adoption.obstacles))?;
+    }
     let files = assembly(&invocation.settings.account, &stacks);
     Ok((write_assembly(invocation, run, "adopted/", files).await?, adoption))
+}
+
+impl Adoption {
+    /// Adds the obstacles that are known so far to an error that ends the run.
+    pub fn with_obstacles(&self, error: Error) -> Error {
+        if self.stacks.is_empty() || error.kind() == Kind::Retryable {
+            return error;
+        }
+        let all = self.obstacles.iter().cloned().chain([error.clone()]).collect();
+        list_obstacles(all).err().unwrap_or(error)
+    }
+
+    /// Notes the error of a check as an obstacle. Fails only if the whole step has to be tried again.
+    fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if error.kind() == Kind::Retryable => Err(error),
+            Err(error) => {
+                self.obstacles.extend(error.each().iter().cloned());
+                Ok(None)
+            }
+        }
+    }
+
+    /// Adds a stack that is not on record. Returns its outputs that stay in CloudFormation: those `in_use`, and those that are read.
+    fn add(
+        &mut self,
+        key: &RecordKey,
+        stack: &mut StackDescription,
+        in_use: &BTreeSet<String>,
+        search: &ReaderSearch,
+    ) -> Result<Vec<String>> {
+        let read = self.note(search.outputs_of(key, stack))?.unwrap_or_default();
+        stack.note_cloudformation();
+        if !read.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
+            stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
+        }
+        self.warnings.extend(proxy_warning(key, in_use));
+        self.warnings.extend(read.warnings);
+        let (secret, kept_outputs): (Vec<String>, Vec<String>) =
+            (in_use | &read.names).into_iter().partition(|name| may_have_secret(stack, name));
+        self.obstacles.extend(secret.iter().map(|name| secret_in_use(&key.to_string(), name)));
+        let adopted =
+            AdoptedStack { kept_outputs: kept_outputs.clone(), read_outputs: read.names, ..stack.adopted() };
+        self.warnings.extend(policy_warnings(key, stack, &adopted));
+        self.stacks.insert(key.clone(), adopted);
+        Ok(kept_outputs)
+    }
+}
+
+/// Says what becomes of the denials of a stack policy.
+fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedStack) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !adopted.protected.is_empty() {
+        warnings.push(format!(
+            "the stack policy of {key} protects {}; a deploy deletes or replaces these only with `--allow-data-loss`",
+            several(adopted.protected.len(), "resource")
+        ));
+    }
+    if stack.has_frozen_resources() {
+        warnings.push(format!(
+            "the stack policy of {key} denies `Update:Modify`, but cdkd will change these resources in place"
+        ));
+    }
+    warnings
 }
 
 enum Found {
@@ -162,13 +220,15 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     Ok(Found::OnRecord { ids, record: Box::new(record), outputs })
 }
 
-/// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed.
+/// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed. They get a
+/// stand-in, so that a dry run can go on.
 fn check_parameters(
-    stack: &StackDescription,
+    stack: &mut StackDescription,
     key: &RecordKey,
     is_given: impl Fn(&str) -> bool,
 ) -> Result<()> {
     let missing = stack.hidden_parameters.iter().filter(|name| !is_given(name)).map(|name| {
+        stack.parameters.insert(name.clone(), json!("{{resolve:secretsmanager:unknown}}"));
         let message = format!("CloudFormation hides the value of the parameter `{name}` of {key}");
         Error::new(Code::MissingParameter, message).hint(format!(
             "give it as a reference to a secret: `--parameter '{}:{name}={{{{resolve:secretsmanager:…}}}}'`",

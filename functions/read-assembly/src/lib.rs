@@ -175,8 +175,8 @@ async fn lay_out(
     let is_deployed = !input.options.publish_only;
     let emptied =
         if is_deployed { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
-    let published =
-        check::check(invocation, &mut selection, input).await.map_err(|error| constructs.locate(error))?;
+    let checked = check::check(invocation, &mut selection, input).await;
+    let published = checked.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
     let deploys_app = is_deployed && matches!(input.source, AssemblySource::Upload(_));
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
     let mut task = task(invocation, &records, input, &adoption).await?;
@@ -311,7 +311,7 @@ async fn task(
     adoption: &Adoption,
 ) -> Result<DeployTask> {
     let refusals = owners::stacks_of_cloudformation(invocation, records).await?;
-    let causes = refusals.iter().map(Cause::from).collect();
+    let causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
     // A plan may be the first thing that somebody tries, so a dry run notes these and goes on.
     if !input.options.dry_run {
         Error::all(refusals)?;

@@ -8,6 +8,7 @@ use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Recorded;
+use cdkd_core::run::documents::adoption::how_to_undo;
 use cdkd_core::run::documents::config::StackConfig;
 use cdkd_core::state::Record;
 use cdkd_core::template::Resources as _;
@@ -57,7 +58,9 @@ pub(crate) async fn stacks_of_cloudformation(
         let name = &key.stack;
         let message = format!("CloudFormation has deployed {key}, so a deploy by cdkd would create all of its resources a second time");
         let hint = format!(
-            "take it over with `cdkdctl adopt {name} --region {}`, or leave it out: name the other stacks, and add `--exclusively`", key.region
+            "{}; to leave the stack out, name the others and add `--exclusively`; otherwise adopt it: `cdkdctl adopt {name} --region {}`",
+            how_to_undo(name.as_str(), key.region.as_str()),
+            key.region
         );
         Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
     });

@@ -7,6 +7,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::show::{self, StackView};
 use cdkd_core::references::scan;
+use cdkd_core::run::documents::adoption;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::SavedPlan;
 use cdkd_core::run::plan::{Action, Deployment, Refusal, RunPlan, StackPlan, Timing};
@@ -49,6 +50,8 @@ pub(crate) async fn deploy(
     }
     verdict.refusals.extend(predict(invocation, &mut plan).await);
     let mut findings = Findings { notices: verdict.notices, ..Findings::default() };
+    let surveyed = invocation.runs.documents(run).read_if_written::<adoption::Survey>().await?;
+    findings.warnings.extend(surveyed.iter().flat_map(|survey| survey.warnings.iter().cloned()));
     findings.warnings.extend(plan.left_alone.values().flatten().cloned());
     let constructs = invocation.runs.documents(run).constructs().await?;
     let hint = hint_for_all_consumers(&verdict.refusals);
@@ -87,7 +90,14 @@ async fn predict(invocation: &Invocation, plan: &mut RunPlan<'_>) -> Vec<Refusal
         let deployments: Vec<&Deployment> = plan.deployments().take(position + 1).collect();
         let Some((deployment, earlier)) = deployments.split_last() else { continue };
         let properties = check_properties(&deployment.planned.plan);
-        let taken = names::taken(invocation, deployment, earlier).await;
+        // A stack that CloudFormation has needs no other names, but an adoption.
+        let is_of_cloudformation =
+            plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(deployment.stack.key()));
+        let taken = if is_of_cloudformation {
+            Vec::new()
+        } else {
+            names::taken(invocation, deployment, earlier).await
+        };
         let stack = &mut plan.stacks[position];
         stack.plan_mut().warnings.extend(properties.warnings);
         let errors = properties.errors.into_iter().chain(taken);

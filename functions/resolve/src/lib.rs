@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `{action: "check", run, stacks}` | finds out without locks whether the run has nothing to do |
 //! | `{action: "prepare", run, stacks}` | plans and judges the run, and notes what its stacks have to know |
+//! | `{action: "survey", run, stacks}` | reads every resource of an adoption, and finds the attributes that only CloudFormation knows |
 //! | `{action: "adopt", run, stacks}` | plans and judges an adoption, so that it is refused before CloudFormation gives anything up |
 //! | `{run, stack}` | plans one stack, and records how its exports and imports change before it looks at other stacks |
 //! | `{run, stacks}` in a dry run | plans all stacks |
@@ -12,6 +13,7 @@
 //! `provision` reads the plan from `plan.json` in the runs bucket. It is in stored form, so it contains no
 //! secret.
 
+mod adoption;
 mod check;
 mod dry_run;
 mod intent;
@@ -51,6 +53,7 @@ enum Payload {
 enum Action {
     Check,
     Prepare,
+    Survey,
     Adopt,
 }
 
@@ -69,15 +72,18 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
         error.hint(
-            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare or adopt",
+            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, survey or adopt",
         )
     })?;
     match payload {
         Payload::Prepare { action: Action::Check, run, stacks } => {
             respond(&check::check(&invocation, &run, &stacks).await?)
         }
+        Payload::Prepare { action: Action::Survey, run, stacks } => {
+            respond(&Box::pin(adoption::survey(&invocation, &run, &stacks)).await?)
+        }
         Payload::Prepare { action: Action::Adopt, run, stacks } => {
-            respond(&Box::pin(prepare::adoption(&invocation, &run, &stacks)).await?)
+            respond(&Box::pin(adoption::judge(&invocation, &run, &stacks)).await?)
         }
         Payload::Prepare { action: Action::Prepare, run, stacks }
             if run.operation == RunOperation::Destroy =>

@@ -49,21 +49,6 @@ impl From<Run> for PrepareResponse {
     }
 }
 
-/// Refuses an adoption before CloudFormation gives anything up.
-pub(crate) async fn adoption(
-    invocation: &Invocation,
-    run: &Run,
-    stacks: &[StackRef],
-) -> Result<PrepareResponse> {
-    let config = invocation.runs.documents(run).read::<RunConfig>().await?;
-    // Nothing is locked yet, so the records are read as in a dry run.
-    let unlocked = Run { dry_run: true, ..run.clone() };
-    let view = View::ahead_of_run(invocation, &unlocked, config.deploy()?);
-    let plan = Box::pin(plans::deploy(invocation, &view, &unlocked, &config, stacks)).await?;
-    survey::verdict(invocation, &view, &plan, Timing::Ahead).await?.check()?;
-    Ok(run.clone().into())
-}
-
 /// Plans and judges a deploy. Writes only to the runs bucket.
 pub(crate) async fn deploy(
     invocation: &Invocation,

@@ -6,6 +6,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::records::RecordTree;
+use cdkd_core::assembly::description::AdoptedStack;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::live::owners::{leave_to_others, removes_accepted_items};
 use cdkd_core::references::imported::Imported;
@@ -63,6 +64,7 @@ pub(crate) async fn stack(
     if let Some(restoration) = &mut inputs.config.restoration {
         Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
     }
+    lookups.extend(config.deploy()?.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
     let bound =
         invocation.lookups.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, (account, &run.execution));

@@ -43,6 +43,7 @@ pub use history::{Fate, HistoryItem};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use profile::{config, config_of_profile};
+pub use release::InCloudFormation;
 pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, Endings, StackState};

@@ -6,6 +6,8 @@
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack" and "Nesting an existing stack",
 //! and API Reference.
 
+mod adoption;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,12 +20,16 @@ use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack, ImportedResource, InlinePolicy};
 use cdkd_core::references::proxy::{self, Proxy};
+use cdkd_core::references::remains::Remains;
 use cdkd_core::state::Import;
 use cdkd_core::state::tree::key_of;
-use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii, is_retained, retained};
+use cdkd_core::template::for_cloudformation::{
+    LONGEST_BODY, in_ascii, is_being_adopted, is_retained, retained,
+};
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
 
+pub use self::adoption::InCloudFormation;
 use crate::Client;
 use crate::error::{Error, Result};
 
@@ -40,13 +46,16 @@ fn unknown(key: &RecordKey) -> Error {
 
 impl Client {
     /// Plans how a stack goes back to CloudFormation, and before it each of its nested stacks. Returns nothing if cdkd has
-    /// forgotten its resources already.
+    /// forgotten its resources already, or if CloudFormation still has them because their adoption is unfinished.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation could not manage the stack, and with `StackNotFound` if nobody has it.
     pub async fn plan_release(&self, root: &RecordKey) -> Result<Vec<HandBack>> {
         let records = self.records(root).await?;
         let stack = self.released(&root.region, root.stack.as_str());
+        if stack.is_being_adopted().await? {
+            return stack.check_undoing(root, &records).await.map(|()| Vec::new());
+        }
         let is_forgotten = match records.get("") {
             // The run that forgets the stack was stopped before it could delete the record.
             Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {
@@ -175,9 +184,7 @@ impl Client {
         let changes = stack
             .change_set(change_set, &deployed.preview(&exports), parameters(&deployed), Some(tags(&deployed)))
             .await?;
-        let deleted =
-            stack.api.delete_change_set().stack_name(&stack.name).change_set_name(change_set).send();
-        deleted.await.map_err(|error| Error::of_sdk(&error, &format!("describe {stack}")))?;
+        stack.discard(change_set).await?;
         refuse_replacements(&stack, &changes)
     }
 
@@ -188,8 +195,9 @@ impl Client {
         let earlier = if is_new { None } else { stack.template().await? };
         // A proxy stack keeps its exports while it gets the resources.
         let proxy = earlier.as_ref().and_then(|it| Some((proxy::owner(it)?, Proxy::of_template(it))));
+        let remains = earlier.as_ref().map(Remains::of_template).unwrap_or_default();
         let whole = |template: &Value| match &proxy {
-            Some((prefix, proxy)) => proxy.template_with(prefix, template),
+            Some((prefix, proxy)) => remains.add_to(proxy.template_with(prefix, template)),
             None => template.clone(),
         };
         if let Some((_, proxy)) = &proxy {
@@ -209,7 +217,14 @@ impl Client {
             let is_own =
                 is_new || proxy.is_some() || earlier.as_ref().and_then(Deployed::of_template).is_some();
             if !is_own {
-                return Err(refused(format!("CloudFormation has another stack {stack}")));
+                let error = refused(format!("CloudFormation has another stack {stack}"));
+                let hint =
+                    "its adoption is almost finished; run `cdkdctl adopt` again, and then this command";
+                return Err(if earlier.as_ref().is_some_and(is_being_adopted) {
+                    error.hint(hint)
+                } else {
+                    error
+                });
             }
             stack.undo_import().await?;
         }
@@ -239,6 +254,9 @@ impl Client {
             let message = format!("cdkd has forgotten {key}, and CloudFormation has only its proxy stack");
             return Err(refused(message));
         }
+        if template.as_ref().is_some_and(is_being_adopted) {
+            return Box::pin(stack.undo_adoption()).await.map(|()| Vec::new());
+        }
         // A stack without this metadata has its template already.
         let Some(deployed) = template.as_ref().and_then(Deployed::of_template) else {
             return stack.finish().await.map(|()| Vec::new());
@@ -252,9 +270,7 @@ impl Client {
             self.released(&key.region, nested).finish().await?;
         }
         if deployed.termination_protection {
-            let protect = stack.api.update_termination_protection().stack_name(&stack.name);
-            let protected = protect.enable_termination_protection(true).send().await;
-            protected.map_err(|error| Error::of_sdk(&error, &format!("protect {stack}")))?;
+            stack.protect().await?;
         }
         stack.finish().await?;
         Ok(Vec::new())
@@ -333,9 +349,10 @@ impl ReleasedStack<'_> {
             return Ok(());
         }
         self.set_policy("Allow").await?;
-        let (body, url) = self.body(&Proxy::of_template(&template).template(prefix)).await?;
-        let update =
-            self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
+        let of_proxy = Remains::of_template(&template).add_to(Proxy::of_template(&template).template(prefix));
+        let (body, url) = self.body(&of_proxy).await?;
+        let update = self.api.update_stack().stack_name(&self.name).set_capabilities(Some(capabilities()));
+        let update = update.set_template_body(body).set_template_url(url);
         update.send().await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
         self.wait_until_idle().await?;
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
@@ -343,6 +360,18 @@ impl ReleasedStack<'_> {
         }
         let reasons = self.reasons().await;
         Err(refused(format!("CloudFormation could not make a proxy stack of {self} again: {reasons}")))
+    }
+
+    async fn discard(&self, change_set: &str) -> Result<()> {
+        let deleted = self.api.delete_change_set().stack_name(&self.name).change_set_name(change_set).send();
+        deleted.await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("describe {self}")))
+    }
+
+    /// Turns the termination protection on.
+    async fn protect(&self) -> Result<()> {
+        let protect = self.api.update_termination_protection().stack_name(&self.name);
+        let protected = protect.enable_termination_protection(true).send().await;
+        protected.map(drop).map_err(|error| Error::of_sdk(&error, &format!("protect {self}")))
     }
 
     /// Allows or forbids CloudFormation to change resources.
@@ -562,10 +591,7 @@ impl ReleasedStack<'_> {
         else {
             return self.delete_copies(template).await;
         };
-        let names = found.parameters().iter().filter_map(|parameter| parameter.parameter_key());
-        let parameters =
-            names.map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build());
-        self.send_update(template, parameters.collect(), found.tags.clone(), &[]).await
+        self.send_update(template, previous_parameters(&found, template), found.tags.clone(), &[]).await
     }
 
     /// Creates a change set that gives the stack a template, and returns what it would change.
@@ -644,6 +670,13 @@ impl ReleasedStack<'_> {
 fn parameters(deployed: &Deployed) -> Vec<Parameter> {
     let parameter = |(name, value)| Parameter::builder().parameter_key(name).parameter_value(value).build();
     deployed.parameter_texts().into_iter().map(parameter).collect()
+}
+
+/// Returns the parameters that keep the values of a stack, as far as a template declares them.
+fn previous_parameters(stack: &Stack, template: &Value) -> Vec<Parameter> {
+    let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
+    let declared = names.filter(|name| template["Parameters"].get(name).is_some());
+    declared.map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build()).collect()
 }
 
 fn tags(deployed: &Deployed) -> Vec<Tag> {

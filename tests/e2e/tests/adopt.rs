@@ -90,7 +90,7 @@ fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
 }
 
 #[test]
-fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trigger_is_kept() {
+fn a_stack_keeps_the_protection_of_its_policy_and_its_rollback_triggers() {
     let world = world();
     let (api, name) = (world.aws.api(), "AdoptGuarded");
     let alarm = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:errors";
@@ -108,20 +108,18 @@ fn a_stack_policy_that_denies_anything_prevents_the_adoption_and_a_rollback_trig
     ];
     api.query(Query::CloudFormation, "CreateStack", &request).unwrap();
     assert_eq!(settled(api, name).unwrap(), "CREATE_COMPLETE");
-    says(&adopt(&world, &[name]).refused("CannotAdopt"), &["Update:Replace", "LogicalResourceId/Q"]);
-    let kept = api.query(Query::CloudFormation, "GetStackPolicy", &[("StackName", name)]).unwrap();
-    assert_eq!(kept.get("StackPolicyBody"), Some(policy.as_str()));
-
-    let lifted = json!({ "Statement": [allow] }).to_string();
-    api.query(Query::CloudFormation, "SetStackPolicy", &[("StackName", name), ("StackPolicyBody", &lifted)])
-        .unwrap();
     let run = adopt(&world, &[name]);
     assert_eq!(run.word(), "deployed");
+    assert!(run.says("protects 1 resource"), "{}", run.outcome);
     assert_eq!(
         world.record(name)["deploy"]["rollbackTriggers"],
         json!({ "alarmArns": [alarm], "monitoringTimeMinutes": 7 })
     );
-    says(&world.try_deploy(cdkd_e2e::producer(name, &[])).refused("AlarmTriggered"), &[alarm]);
+    let without_queue = || Stack::with(name, &json!({ "T": { "Type": "AWS::SNS::Topic" } }));
+    says(&world.try_deploy(without_queue()).refused("DataLossRefused"), &["AdoptGuarded.Q", "stack policy"]);
+    let allowed = world.deploy_with(without_queue(), json!({ "allowDataLoss": ["Q"] }));
+    says(&allowed.refused("AlarmTriggered"), &[alarm]);
+    assert_eq!(world.queues(name), 1);
 }
 
 #[test]
@@ -405,15 +403,20 @@ fn a_stack_is_not_taken_over_if_cloudformation_would_change_its_resources() {
         deploy_with_cloudformation(api, &app, &[(stack, &format!("{stack}.template.json"))]);
     }
     put("2");
-    for (stack, property) in
-        [("AdoptLatest", "Copy.Value"), ("AdoptForeign", "Topic.DisplayName"), ("AdoptAbove", "Copy.Value")]
-    {
+    for (stack, property) in [("AdoptForeign", "Topic.DisplayName"), ("AdoptAbove", "Copy.Value")] {
         let cause = adopt(&world, &[stack]).refused("CannotAdopt");
         assert!(cause["message"].as_str().unwrap().ends_with(property), "{cause}");
         assert_eq!(status(api, stack).as_deref(), Some("CREATE_COMPLETE"));
     }
+    // The stack is taken over with the value that was deployed, and the next deploy gives it the new one.
+    assert_eq!(adopt(&world, &["AdoptLatest"]).word(), "deployed");
+    let copy = json!({ "Name": world.physical_id("AdoptLatest", "Copy") });
+    let value = || api.json(Json::Ssm, "GetParameter", &copy).unwrap()["Parameter"]["Value"].clone();
+    assert_eq!(value(), "1");
+    world.deploy(Stack::new("AdoptLatest", &latest));
+    assert_eq!(value(), "2");
     put("1");
-    assert_eq!(adopt(&world, &["AdoptLatest", "AdoptAbove"]).word(), "deployed");
+    assert_eq!(adopt(&world, &["AdoptAbove"]).word(), "deployed");
 }
 
 #[test]

@@ -8,6 +8,7 @@
 
 mod accounts;
 mod adopt;
+mod adopt_production;
 mod adopted_outputs;
 mod alarms;
 mod approval;

@@ -39,6 +39,7 @@ const HARMLESS: [(&str, &[&str]); 5] = [
         &["deploy pendingOutputs", "collect-garbage keep"],
     ),
     ("it only refuses a run before any stack is locked", &["deploy keepOwners"]),
+    ("a change set refuses the adoption if they are not those that were deployed", &["deploy texts"]),
     ("it only selects among regions", &["drift region", "scrub region", "rebuild-index region"]),
 ];
 

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cdkd_aws::providers::remaining_resources::{Call, RemainingResource};
 use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
@@ -15,11 +16,13 @@ use cdkd_core::provider::single_resource_stack::{self, is_made_by_cloudformation
 use cdkd_core::provider::{
     Address, Intent, Open, Progress, Provider, ProviderKind, ProviderResult, Sent, Status,
 };
+use cdkd_core::references::remains;
 use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
 use cdkd_core::state::{Change, ResourceState};
 use cdkd_core::template::cloudformation_only::TRANSFORM;
 use serde_json::Value;
+use tokio::sync::Mutex;
 
 use crate::context::{Context, READS, rate};
 
@@ -29,6 +32,8 @@ pub(crate) struct StackProvider<'s> {
     waiting: RefCell<BTreeMap<String, String>>,
     /// Whether the deploy has failed, so that nothing may wait for signals any more.
     has_failed: Cell<bool>,
+    /// See [`RemainingResource::turn`].
+    turn: Mutex<()>,
 }
 
 impl Provider for StackProvider<'_> {
@@ -47,7 +52,10 @@ impl Provider for StackProvider<'_> {
 
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let response = self.stacks().follow(request_token).await;
+            let response = match Call::parse(request_token) {
+                Some(call) => self.remaining(call.address).follow(call).await,
+                None => self.stacks().follow(request_token).await,
+            };
             if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
                 self.waiting.borrow_mut().remove(request_token);
             }
@@ -57,7 +65,10 @@ impl Provider for StackProvider<'_> {
 
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
         Box::pin(async move {
-            let response = self.stacks().read(address.type_name, address.identifier).await;
+            let response = match remains::Address::parse(address.identifier) {
+                Some(place) => self.remaining(place).read(address.type_name).await,
+                None => self.stacks().read(address.type_name, address.identifier).await,
+            };
             self.context.secrets.gated(response, |model| model)
         })
     }
@@ -68,6 +79,10 @@ impl Provider for StackProvider<'_> {
         _since: i64,
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
+            // The delete of a remaining resource can be sent again at any time.
+            if remains::Address::parse(address.identifier).is_some() {
+                return Ok(None);
+            }
             let secrets = &self.context.secrets;
             secrets.gated(self.stacks().find_delete(address.type_name, address.identifier).await, |found| {
                 found.map(|it| secrets.status(it))
@@ -110,12 +125,16 @@ impl Provider for StackProvider<'_> {
 
 impl<'s> StackProvider<'s> {
     pub fn new(context: &'s Context<'s>) -> Self {
-        Self { context, waiting: RefCell::default(), has_failed: Cell::new(false) }
+        Self { context, waiting: RefCell::default(), has_failed: Cell::new(false), turn: Mutex::default() }
     }
 
     fn stacks(&self) -> SingleResourceStacks<'s> {
         let Session { key, run, .. } = self.context.session;
         SingleResourceStacks { invocation: &self.context.acting, key, run, margin: self.context.margin }
+    }
+
+    fn remaining<'a>(&'a self, address: remains::Address<'a>) -> RemainingResource<'a> {
+        RemainingResource { stacks: self.stacks(), address, turn: &self.turn }
     }
 
     /// Completes a response, and masks the secrets in its message. CloudFormation never shows those to which a template
@@ -154,6 +173,10 @@ impl<'s> StackProvider<'s> {
             if let Err(refused) = self.stacks().check_update(&intent, &state, desired).await {
                 return Ok(Err(refused));
             }
+        }
+        let address = intent.identifier.as_deref().and_then(remains::Address::parse);
+        if let Some(address) = address.filter(|_| intent.operation != Operation::Create) {
+            return Ok(self.remaining(address).send(&intent, desired).await);
         }
         match self.stacks().send(&intent, desired, handle.as_ref()).await {
             Ok(progress) => self.undo_changes(&intent, progress).await,
@@ -221,7 +244,11 @@ impl<'s> StackProvider<'s> {
         let is_own = single_resource_stack::handle(state.resource_type(), state.properties()).is_none();
         let Some(stack) = stack.filter(|_| is_own) else { return true };
         loop {
-            match self.stacks().leave_resource(stack).await {
+            let response = match remains::Address::parse(stack) {
+                Some(address) => self.remaining(address).leave().await.map(|()| true),
+                None => self.stacks().leave_resource(stack).await,
+            };
+            match response {
                 Ok(is_done) => return is_done,
                 Err(refused) if refused.may_pass() => {}
                 Err(refused) => {

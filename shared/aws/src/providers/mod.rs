@@ -8,6 +8,7 @@ pub mod deletes;
 mod foreign_readers;
 pub mod live;
 pub mod macros;
+pub mod remaining_resources;
 pub mod schedules;
 mod secret_identifiers;
 pub mod service_apis;

@@ -28,10 +28,10 @@ use crate::{Invocation, settings, system};
 
 /// How long to wait before the next poll of a stack, in milliseconds. An account may ask for stacks only some
 /// times a second.
-const NEXT_POLL: i64 = 1000;
+pub(super) const NEXT_POLL: i64 = 1000;
 
 /// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
-const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
+pub(crate) const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
 
 /// What takes the place of a request token of Cloud Control: `stack|{operation}|{type}|{ARN of the stack}`.
 const TOKEN: &str = "stack|";
@@ -73,7 +73,7 @@ fn cause(events: &[Value], operation: Operation) -> Option<&Value> {
 }
 
 /// Returns the outputs of a stack by their names.
-fn outputs(stack: &Value) -> Map<String, Value> {
+pub(super) fn outputs(stack: &Value) -> Map<String, Value> {
     let outputs = stack["Outputs"].as_array().into_iter().flatten();
     let named =
         |output: &Value| Some((output["OutputKey"].as_str()?.to_owned(), output["OutputValue"].clone()));
@@ -280,6 +280,17 @@ impl SingleResourceStacks<'_> {
         self.invocation.aws.own_service_apis().ask(&request, &self.key.region).await
     }
 
+    /// Returns the template of the stack that has the resource of a call.
+    pub(super) fn template(&self, intent: &Intent, desired: &Value) -> Value {
+        let schema = schema::lookup(&intent.type_name).unwrap_or_default();
+        let state = intent.then.iter().find_map(|change| match change {
+            Change::Put { state, .. } => Some(state.clone()),
+            _ => None,
+        });
+        let state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
+        single_resource_stack::template(&schema, &self.key.stack, (&intent.logical_id, &state), desired)
+    }
+
     /// Begins an operation. `desired` are the properties that the resource shall have. `handle` is the handle of a wait
     /// condition, with its logical id.
     pub async fn send(
@@ -292,14 +303,7 @@ impl SingleResourceStacks<'_> {
         let stack_of_handle = handle.and_then(|(_, state)| state.stack());
         let own = self.name_of(intent, desired);
         let name = stack_of_handle.unwrap_or(&own);
-        let schema = schema::lookup(type_name).unwrap_or_default();
-        let state = intent.then.iter().find_map(|change| match change {
-            Change::Put { state, .. } => Some(state.clone()),
-            _ => None,
-        });
-        let state = state.unwrap_or_else(|| ResourceState::new(type_name, ""));
-        let mut template =
-            single_resource_stack::template(&schema, &self.key.stack, (&intent.logical_id, &state), desired);
+        let mut template = self.template(intent, desired);
         let operation = if let Some((logical_id, state)) = handle {
             let schema = schema::lookup(state.resource_type()).unwrap_or_default();
             let resource = (logical_id.as_str(), state);
@@ -393,7 +397,11 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the parameter of a request with a template, and its value.
-    async fn source(&self, name: &str, template: &Value) -> ProviderResult<(&'static str, String)> {
+    pub(super) async fn source(
+        &self,
+        name: &str,
+        template: &Value,
+    ) -> ProviderResult<(&'static str, String)> {
         let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
         match self.invocation.runs.template_source(&key, template).await {
             Ok(TemplateSource::Body(body)) => Ok(("TemplateBody", body)),

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::proxy::{self, Proxy};
+use cdkd_core::references::remains::Remains;
 use cdkd_core::resource_types::Service;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
 use crate::clients::failure::Failure;
+use crate::providers::single_resource_stacks::CAPABILITIES;
 use crate::references::cloudformation::{TemplateSource, is_missing};
 use crate::store::stack::Session;
 use crate::system;
@@ -31,6 +33,7 @@ pub struct ProxyStack<'s> {
 struct Found {
     description: Value,
     content: Proxy,
+    remains: Remains,
 }
 
 impl ProxyStack<'_> {
@@ -78,7 +81,11 @@ impl ProxyStack<'_> {
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
             return Err(not_a_proxy(key));
         }
-        Ok(Some(Found { description, content: Proxy::of_template(&template) }))
+        Ok(Some(Found {
+            description,
+            content: Proxy::of_template(&template),
+            remains: Remains::of_template(&template),
+        }))
     }
 
     /// Fails with `DeployedByCloudFormation` if CloudFormation has another stack of this name.
@@ -115,25 +122,34 @@ impl ProxyStack<'_> {
                 }
                 return Err(Error::new(Code::ProvisioningFailed, message));
             }
-            let sent = match (found, is_broken || next.is_empty()) {
+            let remains = found.as_ref().map(|it| it.remains.clone()).unwrap_or_default();
+            let sent = match (found, is_broken || next.is_empty() && remains.is_empty()) {
                 (Some(_), true) => self.ask("DeleteStack", json!({})).await,
-                (Some(_), false) => self.ask("UpdateStack", self.template(&next).await?).await,
-                (None, _) => self.ask("CreateStack", self.template(&next).await?).await,
+                (Some(_), false) => self.ask("UpdateStack", self.template(&next, &remains).await?).await,
+                (None, _) => self.ask("CreateStack", self.template(&next, &remains).await?).await,
             };
-            sent.map_err(|failure| self.failed(failure, "change"))?;
+            match sent {
+                // A remaining resource has begun to change in the meantime.
+                Err(failure) if !remains.is_empty() && failure.message.contains("_IN_PROGRESS state") => {
+                    continue;
+                }
+                sent => sent.map_err(|failure| self.failed(failure, "change"))?,
+            };
             // A stack that could not be created earlier is deleted first.
             was_sent = !is_broken || self.find().await?.is_some();
         }
     }
 
     /// Returns the input of a request with the template for this content.
-    async fn template(&self, content: &Proxy) -> Result<Value> {
+    async fn template(&self, content: &Proxy, remains: &Remains) -> Result<Value> {
         let Session { invocation, key, run, .. } = self.session;
-        let (place, template) =
-            (run.stack_document(key, "proxy.json"), content.template(&invocation.settings.prefix));
+        let (place, template) = (
+            run.stack_document(key, "proxy.json"),
+            remains.add_to(content.template(&invocation.settings.prefix)),
+        );
         Ok(match invocation.runs.template_source(&place, &template).await? {
-            TemplateSource::Body(body) => json!({ "TemplateBody": body }),
-            TemplateSource::Url(url) => json!({ "TemplateURL": url }),
+            TemplateSource::Body(body) => json!({ "TemplateBody": body, "Capabilities": CAPABILITIES }),
+            TemplateSource::Url(url) => json!({ "TemplateURL": url, "Capabilities": CAPABILITIES }),
         })
     }
 

@@ -201,7 +201,7 @@ impl SecretReader {
             Error::new(
                 Code::IntrinsicResolutionRefusalError,
                 format!(
-                    "`{attribute}` of the custom resource of type {type_name} is a secret that is not kept (`NoEcho`): \
+                    "`{attribute}` of the custom resource of type {type_name} is a secret that is not kept (`NoEcho`), or that an adoption has not learned: \
                      only an execution in which its handler runs can use it"
                 ),
             )

@@ -1,35 +1,45 @@
 //! `adopt` takes over stacks from CloudFormation or the cdkd command line tool, and `import` takes over single resources.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_client::{Client, Error, InCloudFormation, Machine, Result};
 use cdkd_core::Code;
-use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::assembly::input::StackValues;
+use cdkd_core::assembly::{self, SelectedStack};
+use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, Options};
+use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Operation;
+use cdkd_core::run::documents::adoption::how_to_undo;
+use cdkd_core::template::for_cloudformation::texts::outside_ascii;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
 use crate::account::connect;
+use crate::app::{App, AppOptions};
 use crate::approve::{Approver, deploy};
 use crate::follow::follow;
+use crate::region_runs::NamedStacks;
 use crate::request::{PlanArguments, Request, by_name, parameter};
 use crate::settings::{read_json, unusable};
 use crate::terminal::Terminal;
-use crate::{Output, print, saved_plans, show};
+use crate::{Output, print, saved_plans, select, show};
+
+/// How many bytes of texts an input may have. Step Functions takes 256 KB for all of it.
+const MOST_TEXT: usize = 200_000;
 
 #[derive(Args)]
 pub struct Adopt {
-    /// The names of the stacks
-    #[arg(required = true)]
+    /// The names of the stacks. In the folder of an app, also construct paths and patterns; without any, all of its stacks
     stacks: Vec<String>,
-    /// The region of the stacks; defaults to the region of the installation
+    /// The region of the stacks; defaults to that in the app, or to the region of the installation
     #[arg(long)]
     region: Option<String>,
     /// A value for a `NoEcho` parameter, which CloudFormation masks
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "STACK:NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
-    /// Shows only what would be taken over
+    /// Shows only what would be taken over, or all that prevents it
     #[arg(long)]
     dry_run: bool,
     /// Skips the confirmation prompt
@@ -40,22 +50,104 @@ pub struct Adopt {
 impl Adopt {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
-        let input = StartDeploy {
+        let wanted = select::Deployed {
+            names: &self.stacks,
+            region: self.region.as_deref(),
+            all: false,
+            options: &AppOptions::default(),
+        };
+        let (runs, app) = wanted.in_cloudformation(&client, output, terminal).await?;
+        let all: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
+        let mut obstacles = Vec::new();
+        for stacks in runs {
+            let texts = app.as_ref().map(|app| texts_of(app, &stacks, &client)).unwrap_or_default();
+            let input = self.input(&client, &stacks, &all, texts);
+            let question = format!(
+                "Take over {}? None of their resources changes, and only cdkd may deploy them afterwards.",
+                stacks.stacks.join(", ")
+            );
+            let confirmation = Confirmation { question: &question, is_agreed: self.yes };
+            match Box::pin(plan_and_run(&client, &input, confirmation, output, terminal)).await {
+                Ok(()) => {}
+                // A dry run lists the obstacles of all regions.
+                Err(error) if self.dry_run => obstacles.push(error),
+                Err(error) => return Err(with_way_back(error, &client, &stacks).await),
+            }
+        }
+        let last = obstacles.pop();
+        for error in obstacles {
+            terminal.announce(&error.to_string());
+        }
+        last.map_or(Ok(()), Err)
+    }
+
+    /// Returns the input of the run for some of `all` stacks.
+    fn input(
+        &self,
+        client: &Client,
+        stacks: &NamedStacks,
+        all: &[String],
+        texts: Vec<String>,
+    ) -> DeployRequest {
+        let is_of_other_run = |name: &str| {
+            let stack = name.split(':').next().unwrap_or_default().to_owned();
+            all.contains(&stack) && !stacks.stacks.contains(&stack)
+        };
+        let mut parameters = self.parameters.clone();
+        parameters.retain(|(name, _)| !is_of_other_run(name));
+        let start = StartDeploy {
             adopt: Some(Adoption::Stacks(true)),
-            stacks: self.stacks.clone(),
-            region: self.region.clone(),
-            parameters: by_name(&self.parameters),
+            stacks: stacks.stacks.clone(),
+            region: stacks.region.clone(),
+            parameters: by_name(&parameters),
             options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
         };
-        let question = format!(
-            "Take over {}? None of their resources changes, and only cdkd may deploy them afterwards.",
-            self.stacks.join(", ")
-        );
-        let confirmation = Confirmation { question: &question, is_agreed: self.yes };
-        Box::pin(plan_and_run(&client, &input, confirmation, output, terminal)).await
+        DeployRequest { texts, ..start.into() }
     }
+}
+
+/// Returns the texts that CloudFormation does not return as the templates of the app have them. The run does without them if it can.
+fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
+    let (Ok(account), Ok(region)) =
+        (client.account.parse(), stacks.region.as_deref().unwrap_or(client.region.as_str()).parse())
+    else {
+        return Vec::new();
+    };
+    let request = assembly::Request {
+        stacks: stacks.stacks.clone(),
+        exclusively: true,
+        region,
+        account,
+        parameters: StackValues::default(),
+        publish_only: false,
+    };
+    let selected = app.select(request).map(|selection| selection.stacks).unwrap_or_default();
+    let templates = selected.iter().flat_map(SelectedStack::all_templates);
+    let texts = templates.filter_map(|template| serde_json::from_slice(template).ok());
+    let texts: BTreeSet<String> = texts.flat_map(|template| outside_ascii(&template)).collect();
+    let mut size = 0;
+    let fits = |text: &String| {
+        size += text.len();
+        size <= MOST_TEXT
+    };
+    texts.into_iter().take_while(fits).collect()
+}
+
+/// Adds to an error how to undo the adoption, if it has begun to change any of the stacks.
+async fn with_way_back(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
+    let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
+    let way_back = how_to_undo(&stacks.stacks.join(" "), region);
+    let way_on = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
+    for key in stacks.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
+        if !way_on.contains("cdkdctl release")
+            && client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted)
+        {
+            return error.hint(format!("{way_on}; {way_back}"));
+        }
+    }
+    error
 }
 
 /// Who agrees to a run without an app.
@@ -70,7 +162,7 @@ pub struct Confirmation<'q> {
 /// would be refused.
 pub async fn plan_and_run(
     client: &Client,
-    input: &StartDeploy,
+    input: &DeployRequest,
     confirmation: Confirmation<'_>,
     output: &Output,
     terminal: &Terminal,
@@ -79,7 +171,7 @@ pub async fn plan_and_run(
         print::start(output, terminal, client, Machine::Deploy, &json!(input));
         return Ok(());
     }
-    if confirmation.is_agreed && !input.options.dry_run {
+    if confirmation.is_agreed && !input.start.options.dry_run {
         match run(client, input, output, terminal).await {
             Err(error) if saved_plans::is_demanded_by(&error) => {}
             ended => return ended,
@@ -91,18 +183,18 @@ pub async fn plan_and_run(
 /// Prints the plan of a run without an app, and deploys it if it may be.
 pub async fn run_after_plan(
     client: &Client,
-    input: &StartDeploy,
+    input: &DeployRequest,
     confirmation: Confirmation<'_>,
     output: &Output,
     terminal: &Terminal,
 ) -> Result<()> {
     let mut dry_run = input.clone();
-    dry_run.options.dry_run = true;
+    dry_run.start.options.dry_run = true;
     let execution = client.start(Machine::Deploy, &json!(dry_run)).await?;
     let planned = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::colored_plan(&planned.plan_text(terminal), terminal));
     let refusal = planned.refusals().into_iter().next();
-    if input.options.dry_run {
+    if input.start.options.dry_run {
         return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
     }
     if let Some(rule) = saved_plans::reason(&planned)
@@ -121,14 +213,14 @@ pub async fn run_after_plan(
     let Some(id) = planned.plan_id() else { return run(client, input, output, terminal).await };
     let of_plan = StartDeploy {
         plan_id: Some(id.to_owned()),
-        started_by: input.started_by.clone(),
+        started_by: input.start.started_by.clone(),
         ..StartDeploy::default()
     };
-    run(client, &of_plan, output, terminal).await
+    run(client, &of_plan.into(), output, terminal).await
 }
 
 /// Starts a deploy, and prints its result.
-pub async fn run(client: &Client, input: &StartDeploy, output: &Output, terminal: &Terminal) -> Result<()> {
+pub async fn run(client: &Client, input: &DeployRequest, output: &Output, terminal: &Terminal) -> Result<()> {
     let execution = client.start(Machine::Deploy, &json!(input)).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::result(&ended, output.json, terminal));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_client::DeployedResource;
-use cdkd_client::{Client, Consumer, Error, Machine, Result};
+use cdkd_client::{Client, Consumer, Error, InCloudFormation, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
@@ -82,6 +82,8 @@ impl Release {
             }
             if !plan.is_empty() {
                 plans.insert(key, plan);
+            } else if client.in_cloudformation(key).await? == InCloudFormation::BeingAdopted {
+                terminal.print(&format!("{key}: the adoption is undone, and CloudFormation gets its template and its stack policy back"));
             } else if self.dry_run {
                 terminal.print(&format!("CloudFormation has the resources of {key} already. A release finishes what is left to do."));
             }
@@ -193,7 +195,7 @@ impl Release {
         };
         let question = format!("Forget {}?", self.resources.join(", "));
         let confirmation = Confirmation { question: &question, is_agreed: self.yes };
-        let ran = Box::pin(plan_and_run(&client, &input, confirmation, output, terminal)).await;
+        let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, output, terminal)).await;
         ran.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
             if error.is(Code::StackHasActiveImportsError) {

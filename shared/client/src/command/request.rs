@@ -412,7 +412,7 @@ impl Request {
     /// Deploys the stacks of one account, unless that would take one of them from the app that owns it.
     pub async fn deploy_keeping_owners(&mut self, terminal: &Terminal) -> Result<Ended> {
         Box::pin(self.upload(terminal)).await?;
-        let input = DeployRequest { start: self.input.clone(), keep_owners: true };
+        let input = DeployRequest { keep_owners: true, ..self.input.clone().into() };
         let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
         let mut ended = follow(&self.client, &execution, terminal).await?;
         // An earlier installation warns of the field, which the user has not written.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cdkd_client::{Client, DeployedResource, Error, Result};
+use cdkd_client::{Client, DeployedResource, Error, InCloudFormation, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::choice::with_dependencies;
 use cdkd_core::assembly::glob::glob_matches;
@@ -212,24 +212,8 @@ impl Deployed<'_> {
         }
         let patterns = if self.all { top_level(&app, client)? } else { app.stacks.clone() };
         let deployed = client.stacks().await?;
-        let default_region = self.region.unwrap_or(client.region.as_str());
-        let key_of = |stack: &AssemblyStack| {
-            let region = stack.artifact.environment.region.as_deref().unwrap_or(default_region);
-            RecordKey::parse(&stack.artifact.name, region)
-        };
-        let own_stack = |index: usize| assembly.stacks.get(index).filter(|stack| is_own(stack, client));
-        let mut dependencies = Dependencies::new();
-        for index in named(&assembly, &patterns, find_by_path)? {
-            let Some(stack) = own_stack(index) else { continue };
-            let key = key_of(stack)?;
-            if self.region.is_none_or(|asked| asked == key.region.as_str())
-                && deployed.iter().any(|it| it.key == key)
-            {
-                let needed = with_dependencies(&assembly, BTreeSet::from([index]));
-                let needed = needed.into_iter().filter(|other| *other != index).filter_map(own_stack);
-                dependencies.insert(key, needed.filter_map(|stack| key_of(stack).ok()).collect());
-            }
-        }
+        let mut dependencies = self.keys(&assembly, named(&assembly, &patterns, find_by_path)?, client)?;
+        dependencies.retain(|key, _| deployed.iter().any(|it| it.key == *key));
         if dependencies.is_empty() {
             let message = format!("no stack of the app that matches `{}` is deployed", patterns.join(" "));
             return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
@@ -238,6 +222,68 @@ impl Deployed<'_> {
             deployed.iter().any(|other| other.key.stack == key.stack && other.key.region != key.region)
         };
         Ok(Some(StacksOfApp { has_ambiguous_name: dependencies.keys().any(is_ambiguous), dependencies }))
+    }
+
+    /// Returns the keys of those of some stacks that are in the account and in the region asked for, each with those that it needs.
+    fn keys(&self, assembly: &Assembly, indices: BTreeSet<usize>, client: &Client) -> Result<Dependencies> {
+        let default_region = self.region.unwrap_or(client.region.as_str());
+        let key_of = |stack: &AssemblyStack| {
+            let region = stack.artifact.environment.region.as_deref().unwrap_or(default_region);
+            RecordKey::parse(&stack.artifact.name, region)
+        };
+        let own_stack = |index: usize| assembly.stacks.get(index).filter(|stack| is_own(stack, client));
+        let mut dependencies = Dependencies::new();
+        for index in indices {
+            let Some(stack) = own_stack(index) else { continue };
+            let key = key_of(stack)?;
+            if self.region.is_none_or(|asked| asked == key.region.as_str()) {
+                let needed = with_dependencies(assembly, BTreeSet::from([index]));
+                let needed = needed.into_iter().filter(|other| *other != index).filter_map(own_stack);
+                dependencies.insert(key, needed.filter_map(|stack| key_of(stack).ok()).collect());
+            }
+        }
+        Ok(dependencies)
+    }
+
+    /// Returns the runs that adopt the stacks, one for each region, and their app if they were found in one. Plain names need no app.
+    pub async fn in_cloudformation(
+        &self,
+        client: &Client,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<(Vec<NamedStacks>, Option<App>)> {
+        let are_plain =
+            !self.names.is_empty() && !self.names.iter().any(|name| name.contains(['/', '*', '?', '.']));
+        let in_app = || {
+            let app = App::find(self.names, self.options)?;
+            app.list(self.region, output, terminal)?;
+            let assembly = app.all_stacks()?;
+            let all = || Ok((0..assembly.stacks.len()).collect());
+            let indices =
+                if app.stacks.is_empty() { all() } else { named(&assembly, &app.stacks, find_stacks) }?;
+            Ok::<_, Error>((self.keys(&assembly, indices, client)?, app))
+        };
+        let (mut stacks, app) = match in_app() {
+            Ok((stacks, _)) if are_plain && stacks.is_empty() => return Ok((vec![self.as_named()], None)),
+            Ok(found) => found,
+            Err(_) if are_plain => return Ok((vec![self.as_named()], None)),
+            Err(error) => return Err(error),
+        };
+        // A stack that is named has to exist, but an app may have others that were never deployed.
+        let optional: Vec<RecordKey> = stacks.keys().filter(|_| !are_plain).cloned().collect();
+        for key in optional {
+            if client.in_cloudformation(&key).await? == InCloudFormation::Nothing
+                && client.record(&key).await.is_err()
+            {
+                terminal.note(&format!("CloudFormation does not have {key}"));
+                stacks.remove(&key);
+            }
+        }
+        if stacks.is_empty() {
+            return Err(Error::of(Code::CannotAdopt, "CloudFormation has none of these stacks of the app")
+                .hint("`cdkdctl deploy` creates them"));
+        }
+        Ok((region_runs::split(stacks), Some(app)))
     }
 }
 

@@ -169,7 +169,7 @@ impl Drift {
             search(client, Machine::Drift, &json!(accept), output, terminal).await?;
             let StartDrift { stacks, region, started_by, .. } = accept;
             let redeploy =
-                StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() };
+                StartDeploy { redeploy: true, stacks, region, started_by, ..StartDeploy::default() }.into();
             let reverted = match adopt::run(client, &redeploy, output, terminal).await {
                 Err(error) if saved_plans::is_demanded_by(&error) => {
                     let confirmation = Confirmation { question: "Deploy this plan?", is_agreed: self.yes };

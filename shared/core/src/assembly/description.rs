@@ -7,11 +7,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::manifest::MAX_SCHEMA;
+use super::stack_policy;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{Account, RecordKey};
 use crate::state::tree::id;
 use crate::template::cloudformation_only::BY_CLOUDFORMATION;
-use crate::template::for_cloudformation::original;
+use crate::template::for_cloudformation::pins::unpinned;
+use crate::template::for_cloudformation::{original, texts};
+use crate::template::{Lookup, LookupResult};
 
 /// The metadata in which CDK writes the file with the template of a nested stack.
 pub(crate) const TEMPLATE_FILE: &str = "aws:asset:path";
@@ -25,8 +28,12 @@ pub struct StackDescription {
     pub parameters: Map<String, Value>,
     /// The names of the parameters whose values CloudFormation hides.
     pub hidden_parameters: Vec<String>,
+    /// The deployed values of the parameters that come from Parameter Store, by their names there.
+    pub fetched: BTreeMap<String, String>,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
+    /// The stack policy, or the empty text if there is none.
+    pub policy: String,
     pub notification_arns: Vec<String>,
     /// The ARN of the role that has changed its resources, if it has one of its own.
     pub role: Option<String>,
@@ -47,15 +54,25 @@ pub struct StackDescription {
 impl StackDescription {
     /// Returns the resources of the stack and its nested stacks.
     pub fn adopted(&self) -> AdoptedStack {
-        let mut resources = IndexMap::new();
-        self.list("", &mut resources);
-        AdoptedStack {
+        let mut adopted = AdoptedStack {
             stack_id: self.stack_id.clone(),
-            resources,
-            kept_outputs: Vec::new(),
-            read_outputs: BTreeSet::new(),
             rollback_triggers: self.rollback_triggers.clone(),
-        }
+            ..AdoptedStack::default()
+        };
+        self.list("", &mut adopted);
+        adopted
+    }
+
+    /// Gives the templates the letters back that CloudFormation does not return. `known` are texts of the app.
+    pub fn restore_texts(&mut self, known: &[String]) {
+        texts::restore(&mut self.template, known);
+        self.nested.values_mut().for_each(|nested| nested.restore_texts(known));
+    }
+
+    /// Whether the policy of the stack or of a nested stack forbids to change resources in place.
+    pub fn has_frozen_resources(&self) -> bool {
+        !stack_policy::frozen(&self.policy, &self.template).is_empty()
+            || self.nested.values().any(Self::has_frozen_resources)
     }
 
     /// Returns the ARNs of the stack and of its nested stacks, parents first.
@@ -94,17 +111,21 @@ impl StackDescription {
         path.split('~').filter(|id| !id.is_empty()).try_fold(self, |stack, id| stack.nested.get_mut(id))
     }
 
-    fn list(&self, path: &str, resources: &mut IndexMap<String, String>) {
+    fn list(&self, path: &str, adopted: &mut AdoptedStack) {
         let own = self.resources.iter();
-        resources.extend(own.map(|(logical_id, physical)| (id(path, logical_id), physical.clone())));
+        adopted.resources.extend(own.map(|(logical_id, physical)| (id(path, logical_id), physical.clone())));
+        let protected = stack_policy::protected(&self.policy, &self.template);
+        adopted.protected.extend(protected.iter().map(|logical_id| id(path, logical_id)));
+        adopted.fetched.extend(self.fetched.clone());
+        adopted.texts.extend(texts::outside_ascii(&self.template));
         for (logical_id, nested) in &self.nested {
-            nested.list(&id(path, logical_id), resources);
+            nested.list(&id(path, logical_id), adopted);
         }
     }
 
     /// Writes the templates of the stack and its nested stacks. Returns the name of that of the stack.
     fn write(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> String {
-        let mut template = original(&self.template);
+        let mut template = unpinned(&original(&self.template));
         for (logical_id, nested) in &self.nested {
             let file = nested.write(&format!("{name}.{logical_id}"), files);
             template["Resources"][logical_id.as_str()]["Metadata"][TEMPLATE_FILE] = json!(file);
@@ -162,6 +183,28 @@ pub struct AdoptedStack {
     pub read_outputs: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
+    /// The ids of the resources that a stack policy keeps from being replaced or deleted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub protected: BTreeSet<String>,
+    /// See [`StackDescription::fetched`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fetched: BTreeMap<String, String>,
+    /// The [texts] of the templates with letters outside ASCII.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub texts: BTreeSet<String>,
+}
+
+impl AdoptedStack {
+    /// Returns the ARN of the stack at a path.
+    pub fn stack_id_at(&self, path: &str) -> &str {
+        self.resources.get(path).unwrap_or(&self.stack_id)
+    }
+
+    /// Returns what CloudFormation has read from Parameter Store. The record has to say that, whatever is there by now.
+    pub fn lookups(&self) -> impl Iterator<Item = (Lookup, LookupResult)> {
+        let fetched = self.fetched.clone().into_iter();
+        fetched.map(|(name, value)| (Lookup::Parameter(name), LookupResult::Text(value)))
+    }
 }
 
 #[cfg(test)]
@@ -177,6 +220,8 @@ mod tests {
             template,
             parameters: Map::from_iter([("Size".to_owned(), json!("2"))]),
             hidden_parameters: Vec::new(),
+            fetched: BTreeMap::new(),
+            policy: String::new(),
             tags: Map::new(),
             termination_protection: true,
             notification_arns: Vec::new(),

@@ -42,6 +42,8 @@ pub struct DeployInput {
     pub moves: MoveResources,
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     pub keep_owners: bool,
+    /// See [`DeployRequest::texts`].
+    pub texts: Vec<String>,
     pub claims: Claims,
     /// The warnings about unknown fields.
     pub warnings: Vec<String>,
@@ -184,7 +186,7 @@ impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
-        let (DeployRequest { start: given, keep_owners }, warnings) = read(input, form)?;
+        let (DeployRequest { start: given, keep_owners, texts }, warnings) = read(input, form)?;
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;
@@ -218,6 +220,7 @@ impl DeployInput {
             forget: logical_ids(form, "forget", &given.forget)?,
             moves: given.move_resources.clone().unwrap_or_default(),
             keep_owners,
+            texts,
             claims: Claims::of(input),
             given,
             warnings,

@@ -276,13 +276,19 @@ impl SelectedStack {
         Ok(nest(Error::collect(templates)?))
     }
 
+    /// Returns the templates of the stack and of those nested in it.
+    pub fn all_templates(&self) -> impl Iterator<Item = &[u8]> {
+        let nested = self.nested.values().map(|nested| nested.template.as_slice());
+        nested.chain([self.template.as_slice()])
+    }
+
     /// Whether the stack, or one nested in it, adds types to the registry of the account. Other stacks of the run may need them.
     pub fn changes_registry(&self) -> bool {
         let has_any = |template: &[u8]| {
             let mut types = resource_types::all().filter(|facts| facts.changes_registry);
             types.any(|facts| memchr::memmem::find(template, facts.name.as_bytes()).is_some())
         };
-        has_any(&self.template) || self.nested.values().any(|nested| has_any(&nested.template))
+        self.all_templates().any(has_any)
     }
 
     /// The canonical paths of the stack's template and of those of its nested stacks. These templates are

@@ -1,60 +1,80 @@
-//! Reads what the stack policy of a stack of CloudFormation forbids. cdkd has no stack policies, so an adoption would lift it.
+//! Reads what the stack policy of a stack of CloudFormation forbids.
 //!
 //! Source: AWS CloudFormation User Guide, "Prevent updates to stack resources". A policy denies all that it does not allow.
 
 use serde_json::Value;
 
-use crate::error::{Code, Error, Result};
+use super::glob::glob_matches;
 use crate::json::listed;
+use crate::template::for_cloudformation::{StackProtection, is_being_adopted};
 
 /// Forbids CloudFormation to update any resource of a stack.
 pub const DENY_ALL: &str =
     r#"{"Statement":[{"Effect":"Deny","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
 pub const ALLOW_ALL: &str =
     r#"{"Statement":[{"Effect":"Allow","Action":"Update:*","Principal":"*","Resource":"*"}]}"#;
+/// Lets an update change resources, also their metadata, but neither replace nor delete them.
+pub const ONLY_MODIFY: &str =
+    r#"{"Statement":[{"Effect":"Allow","Action":"Update:Modify","Principal":"*","Resource":"*"}]}"#;
 
-const ACTIONS: [&str; 3] = ["Update:Modify", "Update:Replace", "Update:Delete"];
+const MODIFY: &str = "Update:Modify";
 
-/// Refuses a stack whose policy denies anything. `is_retained` says whether its template retains all resources. Then
-/// [`DENY_ALL`] is what an interrupted adoption has left.
-///
-/// # Errors
-/// Returns `CannotAdopt` with the denials.
-pub fn check(stack: &str, policy: &str, is_retained: bool) -> Result<()> {
+/// Returns the policy that the owner has given a stack. `present` is the one that it has, which an adoption may have set.
+pub fn of_owner(present: &str, template: &Value) -> String {
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
-    if policy.trim().is_empty() || is_retained && parse(policy) == parse(DENY_ALL) {
-        return Ok(());
+    if is_being_adopted(template) && parse(present) == parse(DENY_ALL) {
+        return StackProtection::of_template(template).policy;
     }
-    let denials = denials(&parse(policy));
-    if denials.is_empty() {
-        return Ok(());
-    }
-    let message = format!("the stack policy of `{stack}` would be lost, which denies {}", denials.join("; "));
-    Err(Error::new(Code::CannotAdopt, message).detail("denials", denials).hint(format!(
-        "protect the resources with `--refuse-data-loss` or the policies of `cdkd-exec` instead; then run \
-         `aws cloudformation set-stack-policy --stack-name {stack} --stack-policy-body '{ALLOW_ALL}'`"
-    )))
+    present.to_owned()
 }
 
-fn denials(policy: &Value) -> Vec<String> {
-    let (allows, denies): (Vec<&Value>, Vec<&Value>) =
-        listed(&policy["Statement"]).iter().partition(|statement| statement["Effect"] == "Allow");
-    let is_allowed = |action: &str| {
-        allows.iter().any(|statement| {
-            let has = |field: &str, wanted: &str| listed(&statement[field]).iter().any(|it| it == wanted);
-            let has_action = ["*", "Update:*", action].iter().any(|it| has("Action", it));
-            has_action && has("Resource", "*") && statement.get("Condition").is_none()
-        })
+/// Returns the logical ids of the resources of a template that a policy keeps from being replaced or deleted.
+pub fn protected(policy: &str, template: &Value) -> Vec<String> {
+    denied(policy, template, &["Update:Replace", "Update:Delete"])
+}
+
+/// Returns the logical ids of those that it keeps from being changed in place.
+pub fn frozen(policy: &str, template: &Value) -> Vec<String> {
+    denied(policy, template, &[MODIFY])
+}
+
+fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
+    if policy.trim().is_empty() {
+        return Vec::new();
+    }
+    let policy: Value = serde_json::from_str(policy).unwrap_or_default();
+    let mut denied = Vec::new();
+    for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+        let type_name = resource["Type"].as_str().unwrap_or_default();
+        if !actions.iter().all(|action| allows(&policy, action, (logical_id, type_name))) {
+            denied.push(logical_id.clone());
+        }
+    }
+    denied
+}
+
+fn allows(policy: &Value, action: &str, (logical_id, type_name): (&str, &str)) -> bool {
+    let applies = |statement: &&Value| {
+        let mut conditions = statement["Condition"].as_object().into_iter().flatten();
+        covers(statement, "Action", action)
+            && covers(statement, "Resource", logical_id)
+            && conditions.all(|(_, condition)| matches(&condition["ResourceType"], type_name))
     };
-    let describe = |statement: &&Value| {
-        let parts = ["Action", "NotAction", "Resource", "NotResource", "Condition"].into_iter();
-        let parts = parts.filter_map(|field| Some(format!("{field} {}", statement.get(field)?)));
-        parts.collect::<Vec<_>>().join(", ")
-    };
-    let unnamed: Vec<&str> = ACTIONS.into_iter().filter(|action| !is_allowed(action)).collect();
-    let implied =
-        (!unnamed.is_empty()).then(|| format!("{} wherever no statement allows it", unnamed.join(", ")));
-    denies.iter().map(describe).chain(implied).collect()
+    let applying: Vec<&Value> = listed(&policy["Statement"]).iter().filter(applies).collect();
+    !applying.is_empty() && applying.iter().all(|statement| statement["Effect"] == "Allow")
+}
+
+/// Whether a field of a statement, or its opposite, covers a name.
+fn covers(statement: &Value, field: &str, name: &str) -> bool {
+    match statement.get(format!("Not{field}")) {
+        Some(others) => !matches(others, name),
+        None => matches(&statement[field], name),
+    }
+}
+
+fn matches(patterns: &Value, name: &str) -> bool {
+    let mut patterns = listed(patterns).iter().filter_map(Value::as_str);
+    patterns.any(|pattern| glob_matches(pattern.trim_start_matches("LogicalResourceId/"), name))
 }
 
 #[cfg(test)]
@@ -62,39 +82,45 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::template::for_cloudformation::retained;
 
-    fn refusal(statements: &Value) -> Option<String> {
-        let policy = json!({ "Statement": statements }).to_string();
-        check("Db", &policy, true).err().map(|error| error.message().to_owned())
+    fn template() -> Value {
+        json!({ "Resources": { "Db": { "Type": "AWS::RDS::DBInstance" }, "Jobs": { "Type": "AWS::SQS::Queue" } } })
     }
 
     #[test]
-    fn explicit_and_implied_denials_are_named() {
+    fn explicit_and_implied_denials_protect_resources() {
         let all = json!({ "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" });
-        let deny =
-            json!({ "Effect": "Deny", "Action": ["Update:Replace"], "Resource": "LogicalResourceId/Db" });
-        assert_eq!(refusal(&all), None);
-        assert_eq!(refusal(&json!([{ "Effect": "Allow", "Action": ACTIONS, "Resource": ["*"] }])), None);
-        assert!(
-            refusal(&json!([all, deny]))
-                .unwrap()
-                .ends_with(r#"["Update:Replace"], Resource "LogicalResourceId/Db""#)
-        );
-        let modify = json!({ "Effect": "Allow", "Action": "Update:Modify", "Resource": "*" });
-        assert!(refusal(&modify).unwrap().contains("denies Update:Replace, Update:Delete wherever"));
-        assert!(
-            refusal(
-                &json!({ "Effect": "Allow", "Action": "Update:*", "NotResource": "LogicalResourceId/Db" })
-            )
-            .is_some()
-        );
+        let deny = |mut statement: Value| {
+            statement["Effect"] = json!("Deny");
+            json!([all, statement])
+        };
+        let of_type = json!({ "StringLike": { "ResourceType": ["AWS::RDS::*"] } });
+        for (statements, expected) in [
+            (all.clone(), vec![]),
+            (deny(json!({ "Action": ["Update:Replace"], "Resource": "LogicalResourceId/D*" })), vec!["Db"]),
+            (deny(json!({ "NotAction": MODIFY, "Resource": "*", "Condition": of_type })), vec!["Db"]),
+            (deny(json!({ "Action": MODIFY, "Resource": "*" })), vec![]),
+            (json!({ "Effect": "Allow", "Action": MODIFY, "Resource": "*" }), vec!["Db", "Jobs"]),
+            (
+                json!({ "Effect": "Allow", "Action": "Update:*", "NotResource": "LogicalResourceId/Db" }),
+                vec!["Db"],
+            ),
+        ] {
+            let policy = json!({ "Statement": statements }).to_string();
+            assert_eq!(protected(&policy, &template()), expected, "{policy}");
+        }
+        assert!(protected("", &template()).is_empty());
+        assert_eq!((frozen(DENY_ALL, &template()).len(), frozen(ONLY_MODIFY, &template()).len()), (2, 0));
     }
 
     #[test]
-    fn only_an_interrupted_adoption_may_have_left_a_denial() {
-        check("Db", "", false).unwrap();
-        check("Db", DENY_ALL, true).unwrap();
-        check("Db", DENY_ALL, false).unwrap_err();
-        check("Db", "no JSON", true).unwrap_err();
+    fn the_denial_of_an_adoption_is_not_that_of_the_owner() {
+        let mut adopting = retained(&template());
+        assert_eq!(of_owner(DENY_ALL, &adopting), "");
+        StackProtection { policy: ONLY_MODIFY.to_owned(), termination_protection: false }
+            .add_to(&mut adopting);
+        assert_eq!(of_owner(DENY_ALL, &adopting), ONLY_MODIFY);
+        assert_eq!(of_owner(DENY_ALL, &template()), DENY_ALL);
     }
 }

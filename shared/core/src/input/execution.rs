@@ -107,6 +107,15 @@ pub struct DeployRequest {
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     #[serde(skip_serializing_if = "is_default")]
     pub keep_owners: bool,
+    /// For an adoption, the texts of the app's templates that have letters outside ASCII. CloudFormation does not return these.
+    #[serde(skip_serializing_if = "is_default")]
+    pub texts: Vec<String>,
+}
+
+impl From<StartDeploy> for DeployRequest {
+    fn from(start: StartDeploy) -> Self {
+        Self { start, ..Self::default() }
+    }
 }
 
 /// What a deploy takes over.

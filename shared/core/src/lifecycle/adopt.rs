@@ -1,25 +1,56 @@
 //! Puts existing resources on record.
 
+use serde_json::{Map, Value};
+
 use super::engine::{Engine, put};
 use super::steps::StepEnd;
 use super::target::Target;
+use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::plan::Step;
+use crate::plan::identity::physical_resources;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::protocol::call::attributes;
+use crate::provider::identifier_of_adopted;
+use crate::provider::single_resource_stack::has_to_remain;
+use crate::references::remains::Address;
+use crate::run::documents::adoption::{ProbedAttributes, warning_of_missing, warning_of_unknown};
 use crate::run::steps::apply::Work;
 use crate::schema;
+use crate::state::tree::parts;
 use crate::state::{Origin, ResourceState};
+use crate::value::MASK;
+
+/// What is known of a stack that a run takes over from CloudFormation.
+#[derive(Clone, Copy)]
+pub struct Adoption<'a> {
+    pub stack: &'a AdoptedStack,
+    pub probed: Option<&'a ProbedAttributes>,
+}
+
+impl<'a> Adoption<'a> {
+    /// Returns the attributes that CloudFormation has told about a resource.
+    fn attributes(self, id: &str) -> Map<String, Value> {
+        let (path, logical_id) = parts(id);
+        let of_stack = self.probed.and_then(|probed| probed.stacks.get(self.stack.stack_id_at(path)));
+        of_stack.and_then(|probing| probing.values.get(logical_id)).cloned().unwrap_or_default()
+    }
+
+    fn address(self, id: &'a str) -> Address<'a> {
+        let (path, logical_id) = parts(id);
+        Address { stack: self.stack.stack_id_at(path).split('/').nth(1).unwrap_or_default(), logical_id }
+    }
+}
 
 impl Engine<'_> {
-    /// Puts a resource on record. Nothing is called that could change it. If it `is_alone`, CloudFormation has not deployed it from
+    /// Puts a resource on record. Nothing is called that could change it. Without an `adoption`, CloudFormation has not deployed it from
     /// the template. Then the next deploy changes what differs in AWS.
     pub(super) async fn adopt(
         &self,
         step: &Step,
         target: &Target<'_>,
         run: &str,
-        is_alone: bool,
+        adoption: Option<Adoption<'_>>,
     ) -> Result<StepEnd> {
         // The physical id is that of CloudFormation, also where Cloud Control has another identifier.
         let physical_id = step.identifier.as_deref().unwrap_or_default();
@@ -32,27 +63,72 @@ impl Engine<'_> {
         }
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
         if step.provisioner.can_import() {
-            let place = self.settings.routing.place();
-            let found =
-                match schema::identifier_of_reference(&target.schema, place, physical_id, &target.desired) {
-                    Some(identifier) => self.live_model(&state, &identifier).await?,
-                    None => None,
-                };
-            let model = found.ok_or_else(|| {
-                let message = format!(
-                    "`{}` ({}) could not be found as `{physical_id}`",
-                    target.logical_id,
-                    target.type_name()
-                );
-                Error::new(Code::CannotAdopt, message)
-                    .hint("check the identifier, and that the resource exists in this account and region")
-            })?;
-            state.set_attributes(attributes(&target.schema, &model));
-            if is_alone {
-                let differences = compare(&target.schema, &deployed(&state), None, &model);
-                state.add_changed_by_hand(changed_properties(&differences.deployed));
+            match self.adopted_model(target, &state).await? {
+                Some(model) => {
+                    state.set_attributes(attributes(&target.schema, &model));
+                    if adoption.is_none() {
+                        let differences = compare(&target.schema, &deployed(&state), None, &model);
+                        state.add_changed_by_hand(changed_properties(&differences.deployed));
+                    }
+                }
+                // Other resources refer to it, so it is on record until the next deploy has looked for it again.
+                None if adoption.is_some() => state.set_doubtful(true),
+                None => return Err(not_found(target, physical_id)),
             }
+        }
+        if let Some(adoption) = adoption {
+            self.leave_out_missing_parts(step, &mut state).await?;
+            self.complete_adopted(target.logical_id, &mut state, adoption);
         }
         Ok(self.change(vec![put(target.logical_id, state)]).await?.did(Work::Adopt))
     }
+
+    async fn adopted_model(&self, target: &Target<'_>, state: &ResourceState) -> Result<Option<Value>> {
+        let (place, physical_id) = (self.settings.routing.place(), state.physical_id());
+        match identifier_of_adopted(&target.schema, place, physical_id, &target.desired) {
+            Some(identifier) => self.live_model(state, &identifier).await,
+            None => Err(not_found(target, physical_id)),
+        }
+    }
+
+    /// Lets the next deploy create the parts of an expanded resource that somebody has deleted, such as an inline policy.
+    async fn leave_out_missing_parts(&self, step: &Step, state: &mut ResourceState) -> Result<()> {
+        if !step.provisioner.has_parts() {
+            return Ok(());
+        }
+        for part in physical_resources(&step.logical_id, state) {
+            if self.read(state, &part.type_name, &part.identifier).await?.is_none() {
+                state.remove_part(&part.identifier, &part.type_name);
+                state.set_incomplete(true);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds what only CloudFormation knows about a resource to its state.
+    fn complete_adopted(&self, id: &str, state: &mut ResourceState, adoption: Adoption<'_>) {
+        state.set_protected(adoption.stack.protected.contains(id));
+        if state.is_doubtful() || state.is_incomplete() {
+            self.log.warn(id, warning_of_missing(id, state.resource_type(), state.physical_id()));
+        } else if has_to_remain(state.resource_type(), state.physical_id(), state.properties()) {
+            state.set_stack(&adoption.address(id).to_string());
+        }
+        let mut told = adoption.attributes(id);
+        if !schema::is_custom(state.resource_type()) {
+            // An attribute that repeats a property is known from that.
+            told.retain(|name, value| *value != MASK || state.properties().get(name).is_none());
+        }
+        for (name, _) in told.iter().filter(|(_, value)| **value == MASK) {
+            self.log.warn(id, warning_of_unknown(id, name));
+        }
+        told.extend(state.attributes());
+        state.set_attributes(told);
+    }
+}
+
+fn not_found(target: &Target<'_>, physical_id: &str) -> Error {
+    let message =
+        format!("`{}` ({}) could not be found as `{physical_id}`", target.logical_id, target.type_name());
+    Error::new(Code::CannotAdopt, message)
+        .hint("check the identifier, and that the resource exists in this account and region")
 }

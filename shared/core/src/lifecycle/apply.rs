@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
+use super::adopt::Adoption;
 use super::engine::{Engine, RecordedResource, finish, put};
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
@@ -41,8 +42,8 @@ pub(super) struct Deploy<'d> {
     pub new_dependencies: BTreeSet<String>,
     /// The new resources for which the run does not wait until AWS has finished them.
     pub stabilize_later: BTreeSet<String>,
-    /// The adopted resources that do not come from CloudFormation.
-    pub existing: &'d IndexMap<String, String>,
+    /// It is there if the stack comes from CloudFormation.
+    pub adoption: Option<Adoption<'d>>,
     /// What the stack goes back to, if the run is a rollback.
     pub restoration: Option<&'d Restoration>,
     /// The name of the run.
@@ -106,7 +107,7 @@ impl Deploy<'_> {
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
         let engine = self.engine;
         if step.operation == Operation::Adopt {
-            return engine.adopt(step, target, self.run, self.existing.contains_key(target.logical_id)).await;
+            return engine.adopt(step, target, self.run, self.adoption).await;
         }
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
         finish!(engine.discard_unfinished(target.logical_id).await?);

@@ -24,6 +24,7 @@ mod target;
 mod undo;
 mod update;
 
+pub use adopt::Adoption;
 pub use engine::{Engine, Settings};
 pub use host::{Host, Pending, Reach};
 pub use phases::{DeployOptions, Worked};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use indexmap::IndexMap;
 use serde_json::Value;
 
+use super::adopt::Adoption;
 use super::apply::Deploy;
 use super::engine::Engine;
 use crate::error::{Error, Result};
@@ -48,8 +48,8 @@ pub struct DeployOptions<'a> {
     pub wait: Wait,
     /// Whether the stack reads values of other stacks of the run.
     pub reads_from_run: bool,
-    /// The adopted resources that do not come from CloudFormation.
-    pub existing: &'a IndexMap<String, String>,
+    /// It is there if the stack comes from CloudFormation.
+    pub adoption: Option<Adoption<'a>>,
     /// What the stack goes back to, if the run is a rollback.
     pub restoration: Option<&'a Restoration>,
     /// See [`crate::protocol::journal::Journal::undo`].
@@ -145,7 +145,7 @@ impl Engine<'_> {
             new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, options.reads_from_run),
             stabilize_later,
             needs,
-            existing: options.existing,
+            adoption: options.adoption,
             restoration: options.restoration,
             run: options.execution.rsplit(':').next().unwrap_or_default(),
         };

@@ -8,16 +8,11 @@ use super::validation::place;
 use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
-use crate::provider::single_resource_stack::is_only_a_note;
+use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
 use crate::schema;
 use crate::state::Record;
 use crate::state::tree::parts;
-use crate::template::{Imports, Resources, StackTree, ValueSources};
-use crate::value::Node;
-
-/// What to do about a resource that cdkd cannot take over.
-const HINT: &str =
-    "remove it from the stack with `DeletionPolicy: Retain`, or leave the stack with CloudFormation";
+use crate::template::{Imports, StackTree, ValueSources};
 
 /// Whether Cloud Control can find the resource. Values that are not known yet are known when it is looked for.
 fn is_found(step: &Step, place: (&Account, &Region), physical_id: &str) -> bool {
@@ -30,9 +25,9 @@ fn is_found(step: &Step, place: (&Account, &Region), physical_id: &str) -> bool 
 /// Turns the steps of a plan into adoptions. `there` has the physical ids of what CloudFormation has created.
 ///
 /// # Errors
-/// Fails if a resource cannot be found, or if the plan would do anything else to one. Then the stack has changed since an
+/// Fails if the plan would do anything else to a resource. Then the stack has changed since an
 /// adoption of it was interrupted.
-pub fn adopt(plan: &mut Plan, account: &Account, there: &IndexMap<String, String>) -> Result<()> {
+pub fn adopt(plan: &mut Plan, there: &IndexMap<String, String>) -> Result<()> {
     let mut errors = Vec::new();
     for step in &plan.deletes {
         let id = &step.logical_id;
@@ -40,35 +35,25 @@ pub fn adopt(plan: &mut Plan, account: &Account, there: &IndexMap<String, String
         errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, id)));
     }
     for step in &mut plan.applies {
-        let adopted = match there.get(&step.logical_id) {
-            Some(physical_id) => take_over(step, (account, &plan.key.region), physical_id, HINT),
-            None => Err(Error::new(
-                Code::CannotAdopt,
-                format!("CloudFormation has no resource for `{}` of the template", step.logical_id),
-            )),
-        };
-        errors.extend(adopted.err().map(|error| error.place(&place(&plan.key, &step.logical_id))));
+        if let Some(physical_id) = there.get(&step.logical_id) {
+            take_over(step, physical_id);
+        } else {
+            let message = format!("CloudFormation has no resource for `{}` of the template", step.logical_id);
+            errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, &step.logical_id)));
+        }
+    }
+    let remains = |step: &&Step| {
+        step.identifier.as_ref().is_some_and(|id| has_to_remain(&step.type_name, id, &step.desired))
+    };
+    let remaining: Vec<&str> = plan.applies.iter().filter(remains).map(|step| step.id.as_str()).collect();
+    if !remaining.is_empty() {
+        plan.warnings.push(format!(
+            "CloudFormation keeps {} of {}, because it could never take such resources back; cdkd changes and deletes them there",
+            remaining.join(", "),
+            plan.key
+        ));
     }
     Error::all(errors)
-}
-
-/// The resources of a stack that is taken over. Only their handlers know the attributes of custom resources.
-struct AdoptedResources<'p>(PlannedResources<'p>, &'p Plan);
-
-impl Resources for AdoptedResources<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        self.0.reference(logical_id)
-    }
-
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        if self.1.applies.iter().any(|step| step.logical_id == logical_id && !step.provisioner.can_read()) {
-            let message = format!(
-                "CloudFormation does not return the attribute `{name}` of the custom resource `{logical_id}`"
-            );
-            return Err(Error::new(Code::CannotAdopt, message).hint("leave the stack with CloudFormation"));
-        }
-        self.0.attribute(logical_id, name)
-    }
 }
 
 /// Checks the plan of an adoption: every resource that CloudFormation has is in it, and all values can be known. `there` is that
@@ -94,8 +79,7 @@ pub fn check_adoption(
             .place(&place(&plan.key, id))
     });
     let mut errors: Vec<Error> = left_out.collect();
-    let adopted = AdoptedResources(PlannedResources::new(record, plan), plan);
-    let known = ValueSources { resources: &adopted, imports };
+    let known = ValueSources { resources: &PlannedResources::new(record, plan), imports };
     let steps = plan.applies.iter().filter(|step| !step.provisioner.is_container());
     errors.extend(steps.filter_map(|step| {
         Some(tree.properties(&step.logical_id, known).err()?.place(&place(&plan.key, &step.logical_id)))
@@ -105,20 +89,16 @@ pub fn check_adoption(
 }
 
 /// Turns the step of a resource into its adoption.
-fn take_over(step: &mut Step, place: (&Account, &Region), physical_id: &str, hint: &str) -> Result<()> {
-    let is_kept =
-        !step.provisioner.has_own_stack() || is_only_a_note(&step.type_name, physical_id, &step.desired);
-    if !is_kept || !is_found(step, place, physical_id) {
-        let message = format!(
-            "the identifier of `{}` ({}) cannot be determined from `{physical_id}`",
-            step.logical_id, step.type_name
-        );
-        return Err(Error::new(Code::CannotAdopt, message).hint(hint));
-    }
+fn take_over(step: &mut Step, physical_id: &str) {
     step.operation = Operation::Adopt;
     step.identifier = Some(physical_id.to_owned());
     step.why.clear();
-    Ok(())
+}
+
+/// Returns the error for a resource that nobody can look for.
+pub fn no_identifier(id: &str, type_name: &str, physical_id: &str) -> Error {
+    let message = format!("the identifier of `{id}` ({type_name}) cannot be determined from `{physical_id}`");
+    Error::new(Code::CannotAdopt, message)
 }
 
 /// Lets a deploy take over existing resources instead of creating them. `existing` has their physical ids.
@@ -148,12 +128,17 @@ pub fn adopt_existing(
             let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{logical_id}`"));
             return Some(near.into_iter().fold(error, Error::hint));
         };
-        if !step.provisioner.has_schema() {
+        let needs_stack =
+            step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
+        if needs_stack || !step.provisioner.has_schema() {
             let message = format!("a resource of the type {} cannot be taken over", step.type_name);
             return Some(Error::new(Code::CannotAdopt, message).hint(hint).place(&place));
         }
-        let taken = take_over(step, (account, &plan.key.region), physical_id, hint);
-        taken.err().map(|error| error.place(&place))
+        if !is_found(step, (account, &plan.key.region), physical_id) {
+            return Some(no_identifier(logical_id, &step.type_name, physical_id).hint(hint).place(&place));
+        }
+        take_over(step, physical_id);
+        None
     });
     Error::all(errors.collect())
 }

@@ -25,6 +25,14 @@ pub fn loses_data(step: &Step) -> bool {
     has_data && step.removes() && !step.retains()
 }
 
+/// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
+pub fn breaks_protection(step: &Step) -> bool {
+    // Any update of a custom resource may turn out to be a replacement.
+    let is_foreseeable = !schema::is_custom(&step.type_name) || step.operation == Operation::Delete;
+    let is_protected = step.before.as_ref().is_some_and(ResourceState::is_protected);
+    is_protected && is_foreseeable && step.id == step.logical_id && step.removes() && !step.retains()
+}
+
 /// Whether a step is an update of which only AWS can tell whether it needs a new resource.
 pub fn is_left_to_aws(step: &Step) -> bool {
     let Some(before) =

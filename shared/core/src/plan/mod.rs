@@ -39,7 +39,7 @@ mod validation;
 
 use std::collections::BTreeMap;
 
-pub use adopt::{adopt, adopt_existing, check_adoption};
+pub use adopt::{adopt, adopt_existing, check_adoption, no_identifier};
 pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
 pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{
@@ -55,7 +55,7 @@ pub use parts::deleted_with_parent;
 pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
 pub use planned_values::{PlannedResources, has_to_be_read};
 pub use recorded::{Recorded, unread_attributes};
-pub use releasable::check_current_imports;
+pub use releasable::{check_current_imports, check_releasable};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, release,
 };

@@ -22,6 +22,7 @@ use crate::provider::single_resource_stack::{
     identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
 };
 use crate::provider::{identifiers, located};
+use crate::references::remains::Address;
 use crate::resource_types::facts;
 use crate::revision::Revision;
 use crate::services::deletes::is_rule;
@@ -231,9 +232,13 @@ enum Way {
     Import(ImportedResource),
     Move(MovedResource),
     Anew,
+    /// It has [remained](crate::references::remains) in the stack.
+    Stay,
 }
 
-fn way(key: &RecordKey, logical_id: &str, state: &ResourceState) -> Result<Way> {
+/// `place` is where CloudFormation will have the resource.
+fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way> {
+    let logical_id = place.logical_id;
     let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
     let type_name = state.resource_type();
     let import = |identifier: IndexMap<String, String>| ImportedResource {
@@ -251,6 +256,9 @@ fn way(key: &RecordKey, logical_id: &str, state: &ResourceState) -> Result<Way> 
             "deploy the app once more with cdkd",
         );
     }
+    if Address::of(state) == Some(place) {
+        return Ok(Way::Stay);
+    }
     if type_name == NESTED {
         return moved(IndexMap::new(), name_of(state.physical_id()));
     }
@@ -260,7 +268,8 @@ fn way(key: &RecordKey, logical_id: &str, state: &ResourceState) -> Result<Way> 
             "remove the wait condition from the app, and deploy it once more with cdkd",
         );
     }
-    if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
+    let has_remained = Address::of(state).is_some();
+    if has_remained || is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
         if is_only_a_note(type_name, state.physical_id(), state.properties()) {
             return Ok(Way::Anew);
         }
@@ -310,8 +319,10 @@ fn hand_back(
     let (mut resources, mut imported, mut anew) = (Map::new(), Vec::new(), Vec::new());
     let mut moved = IndexMap::new();
     for (logical_id, state) in record.resources() {
-        match way(key, logical_id, state)? {
+        match way(key, Address { stack: &name, logical_id }, state)? {
             Way::Import(mut resource) => {
+                // An optional part of an identifier is empty, which no value of a request may be (`ResourceToImport`).
+                resource.identifier.retain(|_, value| !value.is_empty());
                 for value in resource.identifier.values_mut() {
                     *value = located(value, (account, &key.region));
                 }
@@ -319,6 +330,7 @@ fn hand_back(
                 imported.push(resource);
             }
             Way::Move(resource) => drop(moved.insert(logical_id.to_owned(), resource)),
+            Way::Stay => {}
             Way::Anew => {
                 deployed.policies.extend(inline_policies(state));
                 deployed.unused.extend(state.stack().map(str::to_owned));

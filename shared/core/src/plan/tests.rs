@@ -135,27 +135,22 @@ fn an_adoption_takes_every_resource_as_it_is_or_none() {
     let case = Case::new(queue_and_topic(&json!({})));
     let there = |ids: &[&str]| ids.iter().map(|id| ((*id).to_owned(), format!("physical {id}"))).collect();
     let mut plan = case.plan().unwrap();
-    let account = "123456789012".parse().unwrap();
-    adopt(&mut plan, &account, &there(&["Queue", "Topic"])).unwrap();
+    adopt(&mut plan, &there(&["Queue", "Topic"])).unwrap();
     let taken = plan.applies.iter().map(|step| (step.operation, step.identifier.as_deref().unwrap()));
     assert!(taken.eq([(Operation::Adopt, "physical Queue"), (Operation::Adopt, "physical Topic")]));
     read_back(&plan);
 
-    let refused =
-        |case: &Case, ids: &[&str]| adopt(&mut case.plan().unwrap(), &account, &there(ids)).unwrap_err();
+    let refused = |case: &Case, ids: &[&str]| adopt(&mut case.plan().unwrap(), &there(ids)).unwrap_err();
     let error = refused(&case, &["Queue"]);
     assert_eq!(error.code(), Code::CannotAdopt);
     assert!(error.message().contains("`Topic`"), "{error}");
     let gone = Case::new(queue_and_topic(&json!({}))).on_record("Gone", queue("g", json!({})));
     let error = refused(&gone, &["Queue", "Topic"]);
     assert!(error.message().contains("`Gone`"), "nothing is deleted: {error}");
-    let address = Case::new(json!({ "Resources": { "Ip": { "Type": "AWS::EC2::EIP" } } }));
-    let error = refused(&address, &["Ip"]);
-    assert!(error.message().contains("`Ip` (AWS::EC2::EIP)"), "a dry run says so: {error}");
 }
 
 #[test]
-fn an_adoption_loses_no_resource_and_knows_all_values() {
+fn an_adoption_loses_no_resource() {
     let template = |display_name: Value| {
         json!({
             "Conditions": {"Off": {"Fn::Equals": ["a", "b"]}},
@@ -172,14 +167,13 @@ fn an_adoption_loses_no_resource_and_knows_all_values() {
             let record = Record::new(&key());
             let there = ids.iter().map(|id| ((*id).to_owned(), "id".to_owned())).collect();
             let mut plan = build(tree, &record, &template::NoImports, &[])?;
-            adopt(&mut plan, &"123456789012".parse()?, &there)?;
+            adopt(&mut plan, &there)?;
             check_adoption(tree, &record, &template::NoImports, &plan, &there)
         })
     };
     let all = ["Answer", "Topic", "CDKMetadata"];
     assert_eq!(check(json!({"Ref": "Answer"}), &all), Ok(()));
-    let error = check(json!({"Fn::GetAtt": ["Answer", "Text"]}), &all).unwrap_err();
-    assert!(error.code() == Code::CannotAdopt && error.message().contains("`Text`"), "{error}");
+    assert_eq!(check(json!({"Fn::GetAtt": ["Answer", "Text"]}), &all), Ok(()));
     let error = check(json!("t"), &["Answer", "Topic", "Left"]).unwrap_err();
     assert!(error.code() == Code::CannotAdopt && error.message().contains("`Left`"), "{error}");
 }

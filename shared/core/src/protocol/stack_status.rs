@@ -16,7 +16,11 @@ pub fn outcome(operation: Operation, status: &str, reason: impl FnOnce() -> Stri
     if status.ends_with("_IN_PROGRESS") {
         return Status::InProgress;
     }
-    let message = reason();
+    failure_of(reason())
+}
+
+/// Returns the status of a call for which CloudFormation gives this reason of its failure.
+pub fn failure_of(message: String) -> Status {
     if message.contains("denied by stack policy") {
         return Status::Failed { code: "ReplacementDenied".to_owned(), message };
     }

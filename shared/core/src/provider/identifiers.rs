@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::single_resource_stack;
 use crate::name::{Account, Region};
 use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
-use crate::schema;
-use crate::services::deletes;
+use crate::schema::{self, TypeSchema};
+use crate::services::{self, deletes};
 use crate::state::ResourceState;
 
 /// Returns the types and identifiers by which Cloud Control knows the resources of a resource state. If a resource was
@@ -19,6 +19,17 @@ pub fn identifiers(state: &ResourceState) -> Vec<(String, String)> {
         (type_name, identifier)
     };
     identifiers_on_record(state).into_iter().map(current).collect()
+}
+
+/// Returns the identifier by which a resource is read whose physical id is what `Ref` returns.
+pub fn identifier_of_adopted(
+    schema: &TypeSchema,
+    place: (&Account, &Region),
+    physical_id: &str,
+    properties: &Value,
+) -> Option<String> {
+    services::identifier_of_only_way(&schema.type_name, physical_id, properties)
+        .or_else(|| schema::identifier_of_reference(schema, place, physical_id, properties))
 }
 
 fn identifiers_on_record(state: &ResourceState) -> Vec<(String, String)> {

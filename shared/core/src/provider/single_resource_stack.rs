@@ -16,7 +16,7 @@ use crate::state::tree::{NESTED, parts};
 use crate::template::cloudformation_only::{
     self, APPLICATION, ATTRIBUTES, STACK_NAME, STACK_PREFIX, TRANSFORM, WAIT_CONDITION,
 };
-use crate::value::Secret;
+use crate::value::{MASK, Secret};
 
 /// Whether an identifier is the name of such a stack. Its type does not tell: Cloud Control may support it by now.
 pub fn is_name(identifier: &str) -> bool {
@@ -108,6 +108,13 @@ pub fn policy_without_replacement() -> Value {
 pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name)
         && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
+}
+
+/// Whether an adopted resource [remains](crate::references::remains) in its stack: CloudFormation cannot import it, and so it
+/// could never go back.
+pub fn has_to_remain(type_name: &str, physical_id: &str, properties: &Value) -> bool {
+    is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
+        || services::is_only_way(type_name)
 }
 
 /// Returns the name of the stack that instances know for a resource with these properties.
@@ -313,7 +320,8 @@ pub fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret
     if state.stack().is_none() || !is_secret(state.resource_type(), attribute) {
         return None;
     }
-    Some(Secret::own(state.stored_attributes()?.get(attribute)?.as_str()?))
+    // An adoption does not learn the secret.
+    state.stored_attributes()?.get(attribute)?.as_str().filter(|it| *it != MASK).map(Secret::own)
 }
 
 /// Reads the outputs of the stack. Returns the attributes, and under [`REFERENCE`] what `Ref` returns.

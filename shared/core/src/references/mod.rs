@@ -33,6 +33,7 @@ pub mod planned_stacks;
 pub mod proxy;
 pub mod read_values;
 pub mod readers;
+pub mod remains;
 pub mod removed;
 pub mod resolve;
 pub mod scan;

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::exports::{Difference, OutputEntries};
 use super::extract::digest;
+use super::remains::is_remaining;
 use super::scan::{self, Scan};
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Result};
@@ -122,10 +123,10 @@ pub fn owner(template: &Value) -> Option<&str> {
     template["Metadata"][MARK].as_str()
 }
 
-/// Whether a template is that of a proxy stack, and has no other resources.
+/// Whether a template is that of a proxy stack, and has no other resources than [remaining](super::remains) ones.
 pub fn is_proxy(template: &Value) -> bool {
-    let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::keys);
-    owner(template).is_some() && resources.all(|id| id == PLACEHOLDER)
+    let mut resources = template["Resources"].as_object().into_iter().flatten();
+    owner(template).is_some() && resources.all(|(id, resource)| id == PLACEHOLDER || is_remaining(resource))
 }
 
 /// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks.

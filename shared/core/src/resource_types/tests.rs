@@ -131,7 +131,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("shared/core/src/provider/choice.rs", "AWS::Serverless::"),
     ("shared/core/src/assembly/description.rs", "AWS::CloudFormation::"),
     ("shared/core/src/assets/rewrite/mod.rs", "AWS::CloudFormation::"),
-    ("shared/core/src/template/cloudformation_only.rs", "AWS::CloudFormation::"),
+    ("shared/core/src/template/cloudformation_only/instances.rs", "AWS::CloudFormation::"),
     // A hint gives it as an example.
     ("shared/core/src/provider/choice.rs", "AWS::Lambda::Function"),
     // cdkd writes these resources into templates of its own.

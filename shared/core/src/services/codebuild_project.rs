@@ -78,6 +78,8 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
         ("VpcConfig", "SecurityGroupIds Subnets VpcId"),
     ],
     exists: |calls, name| Ok(!read(calls, name)?.is_null()),
+    identifier: |name, _| name.to_owned(),
+    attributes: |calls, name| json!({ "Arn": arn(calls, name), "Id": name }),
 };
 
 const ARTIFACTS: &str = "ArtifactIdentifier EncryptionDisabled Location Name NamespaceType OverrideArtifactName \

@@ -43,6 +43,9 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
     name: TYPE.name,
     objects: &[("Icmp", "Code Type"), ("PortRange", "From To")],
     exists: |calls, identifier| Ok(find(calls, place(identifier)?)?.is_some()),
+    // The physical id that CloudFormation makes up says nothing about the entry.
+    identifier: |_, entry| identifier(entry),
+    attributes: |_, _| json!({}),
 };
 
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {

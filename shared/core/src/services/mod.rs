@@ -184,6 +184,10 @@ struct ServiceOnly {
     objects: &'static [(&'static str, &'static str)],
     /// Whether the resource with this identifier exists.
     exists: fn(&mut Calls<'_>, &str) -> Step<bool>,
+    /// Returns the identifier from the physical id that CloudFormation has given a resource, and from its properties.
+    identifier: fn(&str, &Value) -> String,
+    /// Returns the attributes of an existing resource, from its identifier.
+    attributes: fn(&Calls<'_>, &str) -> Value,
 }
 
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
@@ -315,11 +319,16 @@ pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let mut calls = Calls::new(task, responses);
     match (only.exists)(&mut calls, task.identifier) {
         Ok(exists) => {
-            let model = if exists { json!({}) } else { Value::Null };
+            let model = if exists { (only.attributes)(&calls, task.identifier) } else { Value::Null };
             Next::Done { identifier: task.identifier.to_owned(), model }
         }
         Err(stop) => calls.stopped(stop),
     }
+}
+
+/// Returns the identifier of a resource whose type only its service supports, also if CloudFormation has given it the physical id.
+pub fn identifier_of_only_way(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
+    ONLY.iter().find(|only| only.name == type_name).map(|only| (only.identifier)(physical_id, properties))
 }
 
 /// Keeps a value of the wrong type from the code of a service, which would read it as false or as absent. Cloud Control knows what

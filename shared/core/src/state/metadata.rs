@@ -31,8 +31,10 @@ pub(crate) struct OwnMetadata {
     pub token: Field<String>,
     /// How the resource has come into cdkd's hands: `by` is `create` or `import`, and `run` is the name of that run.
     pub origin: Field<Verbatim<Origin>>,
-    /// The name of the single-resource stack.
+    /// The name of the single-resource stack, or `Stack#LogicalId` if the resource remains in an adopted stack of CloudFormation.
     pub stack: Field<String>,
+    /// The policy of an adopted stack has kept the resource from being replaced or deleted.
+    pub protected: Field<bool>,
     /// The logical id that a moved resource has in its single-resource stack.
     pub id_in_stack: Field<String>,
     /// The inline policies of a policy with several targets.

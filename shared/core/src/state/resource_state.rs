@@ -193,13 +193,22 @@ impl ResourceState {
         }
     }
 
-    /// Returns the name of the single-resource stack that has the resource.
+    /// Returns the name of the single-resource stack that has the resource, or its [address](crate::references::remains::Address).
     pub fn stack(&self) -> Option<&str> {
         self.own().stack.as_str()
     }
 
     pub fn set_stack(&mut self, stack: &str) {
         self.change_own(|own| own.stack.set(Some(stack.to_owned())));
+    }
+
+    /// Whether the policy of an adopted stack has kept the resource from being replaced or deleted.
+    pub fn is_protected(&self) -> bool {
+        !self.own().protected.is_absent()
+    }
+
+    pub fn set_protected(&mut self, is_protected: bool) {
+        self.change_own(|own| own.protected.set(is_protected.then_some(true)));
     }
 
     /// Returns the mark of the create, which is the tag `cdkd:token` of the resource.

@@ -463,9 +463,9 @@ mod tests {
                 None,
             ),
             (
-                // No instance sends a signal.
+                // The image of the instances may send the signals.
                 json!({"Type": group, "UpdatePolicy": {"AutoScalingRollingUpdate": {"WaitOnResourceSignals": true}}}),
-                Some("Resources.Group.UpdatePolicy.AutoScalingRollingUpdate"),
+                None,
             ),
             (
                 json!({"Type": "AWS::OpenSearchService::Domain", "UpdatePolicy": {"EnableVersionUpgrade": true}}),

@@ -1,7 +1,12 @@
 //! Templates that cdkd gives to CloudFormation.
 
+pub mod pins;
+pub mod probes;
+pub mod texts;
+
 use std::fmt::Write as _;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 /// A longer template has to be an object in S3 (AWS CloudFormation User Guide, "Quotas").
@@ -12,6 +17,8 @@ pub const LONGEST_BODY: usize = 51_200;
 const MARK: &str = "cdkd:adopted";
 /// The metadata that has the expressions of outputs, as texts, while these have literal values.
 const EXPRESSIONS: &str = "cdkd:expressions";
+/// The metadata that has the [`StackProtection`] from before an adoption.
+const PROTECTION: &str = "cdkd:protection";
 const POLICIES: [&str; 2] = ["DeletionPolicy", "UpdateReplacePolicy"];
 
 /// Writes a template for CloudFormation, with escapes for all letters outside ASCII. CloudFormation carries such letters out, but
@@ -35,6 +42,48 @@ pub fn in_ascii(template: &Value) -> String {
 pub fn is_retained(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
     resources.all(|resource| POLICIES.iter().all(|policy| resource[*policy] == "Retain"))
+}
+
+/// Whether an adoption has given CloudFormation this template.
+pub fn is_being_adopted(template: &Value) -> bool {
+    let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
+    resources.any(|resource| resource["Metadata"][MARK].is_object())
+}
+
+/// What protects a stack of CloudFormation. An adoption changes it, and keeps it in the template so that it can be put back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StackProtection {
+    /// The stack policy, or the empty text if there is none.
+    pub policy: String,
+    pub termination_protection: bool,
+}
+
+impl StackProtection {
+    /// Returns what the stack had before the adoption that has given it this template.
+    pub fn of_template(template: &Value) -> Self {
+        Self::deserialize(&template["Metadata"][PROTECTION]).unwrap_or_default()
+    }
+
+    pub fn add_to(&self, template: &mut Value) {
+        if *self != Self::default() {
+            template["Metadata"][PROTECTION] = json!(self);
+        }
+    }
+}
+
+/// Removes a field from the metadata of a template, and the section if it has no other. Returns the value of the field.
+fn take_metadata(template: &mut Value, name: &str) -> Value {
+    let metadata = template.get_mut("Metadata").and_then(Value::as_object_mut);
+    let Some(value) = metadata.and_then(|metadata| metadata.shift_remove(name)) else { return Value::Null };
+    remove_if_empty(template, "Metadata");
+    value
+}
+
+fn remove_if_empty(template: &mut Value, section: &str) {
+    if let Some(sections) = template.as_object_mut() {
+        sections.retain(|name, content| name != section || *content != json!({}));
+    }
 }
 
 /// Returns a template whose resources stay in AWS when its stack is deleted.
@@ -68,11 +117,11 @@ pub fn with_literals<'o>(template: &Value, outputs: impl IntoIterator<Item = (&'
     template
 }
 
-/// Returns the template from which [`retained`] and [`with_literals`] have made this one.
+/// Returns the template from which an adoption has made this one. Its [pins] stay, because resources may change without them.
 pub fn original(template: &Value) -> Value {
-    let mut template = template.clone();
-    let metadata = template.get_mut("Metadata").and_then(Value::as_object_mut);
-    let expressions = metadata.and_then(|metadata| metadata.shift_remove(EXPRESSIONS)).unwrap_or_default();
+    let mut template = probes::without(template);
+    take_metadata(&mut template, PROTECTION);
+    let expressions = take_metadata(&mut template, EXPRESSIONS);
     for (name, text) in expressions.as_object().into_iter().flatten() {
         template["Outputs"][name]["Value"] = text.as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
     }
@@ -115,5 +164,21 @@ mod tests {
         assert!(is_retained(&retained) && !retained.to_string().contains("null"), "{retained}");
         assert_eq!(original(&retained), template);
         assert_eq!(super::retained(&retained), retained, "a later adoption finds the original policies");
+    }
+
+    #[test]
+    fn all_that_an_adoption_adds_to_a_template_can_be_taken_back() {
+        let template = json!({
+            "Resources": { "C": { "Type": "Custom::Thing" } },
+            "Outputs": { "Id": { "Value": { "Ref": "C" } } },
+        });
+        let protection = StackProtection { policy: "{}".to_owned(), termination_protection: true };
+        let mut changed = retained(&with_literals(&template, [("Id", "c-1")]));
+        protection.add_to(&mut changed);
+        let probe = probes::Probe { logical_id: "C".into(), attribute: "Url".into(), is_list: false };
+        let changed = probes::with(&changed, &[probe], &[]);
+        assert_eq!((is_being_adopted(&template), is_being_adopted(&changed)), (false, true));
+        assert_eq!(StackProtection::of_template(&changed), protection);
+        assert_eq!(original(&changed), template);
     }
 }

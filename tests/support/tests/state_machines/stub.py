@@ -38,7 +38,7 @@ def usual(function, action, event, run):
     if function == "rewrite-template":
         return {"run": written(run, function), "publish": run["publish"], "stacks": [], "notices": ["read", "rewritten"], "warnings": []}
     if function == "adopt":
-        return {"status": "done"}
+        return {"status": "done", "run": run}
     if function in ("drift", "scrub"):
         return of_search(action, event, run)
     if function == "publish-assets":
@@ -50,6 +50,8 @@ def usual(function, action, event, run):
         return {**of_stack(function, action, event, run), "stack": stack}
     if action == "release":
         return {}
+    if action == "survey":
+        return {"done": True, "run": run}
     if action == "check":
         return {"run": run}
     if action == "prepare":

@@ -91,7 +91,8 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
     }
     let identifier = match state.stack() {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
-        Some(_) => Some(state.physical_id().to_owned()),
+        Some(_) => services::identifier_of_only_way(type_name, state.physical_id(), state.properties())
+            .or_else(|| Some(state.physical_id().to_owned())),
         None => provider::identifiers(state).into_iter().next().map(|(_, identifier)| identifier),
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));

@@ -1,5 +1,6 @@
 //! The documents that say what a run has to do. Those with the outcome of a step are in the file of that step.
 
+pub mod adoption;
 pub mod assembly;
 pub mod assets;
 pub mod config;

@@ -10,7 +10,7 @@ use super::{Guards, StackPlan};
 use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
-use crate::plan::losses::{is_left_to_aws, loses_data};
+use crate::plan::losses::{breaks_protection, is_left_to_aws, loses_data};
 use crate::plan::{Operation, Phase, Plan, Step, rights};
 use crate::run::documents::saved_plan::outdated;
 use crate::state::Record;
@@ -44,7 +44,7 @@ impl Bound {
     pub(super) fn of(guards: &Guards, plan: &Plan) -> Option<Self> {
         let binds_every_step = guards.binds_every_step(&plan.key);
         let binds_removals = binds_every_step || guards.approval == Approval::Destructive;
-        if !binds_removals && !guards.guards_data(&plan.key) {
+        if !binds_removals && !guards.guards_data(&plan.key) && !plan.steps().any(breaks_protection) {
             return None;
         }
         let ids = |counts: fn(&Step) -> bool| {
@@ -54,7 +54,7 @@ impl Bound {
             operations: plan.applies.iter().map(|step| (step.id.clone(), step.operation)).collect(),
             lookups: plan.lookups.clone(),
         });
-        Some(Self { only_data: !binds_removals, steps: ids(Step::removes), losses: ids(loses_data), changes })
+        Some(Self { only_data: !binds_removals, steps: ids(Step::removes), losses: ids(is_loss), changes })
     }
 
     /// Refuses a plan that does more. An update that may lose data, which only AWS can tell, is tried and must not replace.
@@ -79,7 +79,7 @@ impl Bound {
     }
 
     fn loses_more(&self, step: &Step) -> bool {
-        loses_data(step) && !self.losses.contains(&step.id)
+        is_loss(step) && !self.losses.contains(&step.id)
     }
 
     /// Says what a step does that was not approved.
@@ -99,6 +99,10 @@ impl Bound {
             }
         }
     }
+}
+
+fn is_loss(step: &Step) -> bool {
+    loses_data(step) || breaks_protection(step)
 }
 
 /// The permissions that the plan of a stack may widen. The plan of a run treats what a stack imports as unknown if it may change. It cannot do

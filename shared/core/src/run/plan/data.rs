@@ -6,7 +6,7 @@ use super::names::Names;
 use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::plan::companions::works_on;
-use crate::plan::losses::{is_left_to_aws, loses_data, undoes_move};
+use crate::plan::losses::{breaks_protection, is_left_to_aws, loses_data, undoes_move};
 use crate::plan::{Operation, Step};
 use crate::resource_types::companion;
 
@@ -75,9 +75,10 @@ impl RunPlan<'_> {
     fn guarded_losses<'p>(&self, stack: &'p StackPlan, guards_all: bool) -> Vec<Loss<'p>> {
         let guards_data = guards_all || self.guards.guards_data(stack.key());
         // Whoever destroys a stack means all that it has.
-        let guards_moves = stack.deployment().is_some();
+        let is_deploy = stack.deployment().is_some();
         let is_guarded = |step: &&Step| {
-            guards_data && loses_data(step) || guards_moves && undoes_move(step, stack.record())
+            guards_data && loses_data(step)
+                || is_deploy && (breaks_protection(step) || undoes_move(step, stack.record()))
         };
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
         // What is decided about a resource also holds for the companion that empties it.
@@ -95,6 +96,12 @@ impl RunPlan<'_> {
         let is_destroy = loss.stack.deployment().is_none();
         let run = if is_destroy { "destroy" } else { "deploy" };
         let message = match (loses_data(step), companion(&step.type_name)) {
+            _ if !is_destroy && breaks_protection(step) => {
+                format!(
+                    "the deploy may delete `{name}` ({}), which its stack policy has protected",
+                    step.type_name
+                )
+            }
             (true, None) => format!("the {run} may delete `{name}` ({}) with its data", step.type_name),
             (true, Some(companion)) => {
                 format!("the handler of `{name}` may delete data of its {}", companion.target_type)

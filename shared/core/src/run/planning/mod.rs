@@ -13,4 +13,5 @@ pub mod repeat;
 pub mod retirement;
 pub mod role;
 pub mod stack;
+pub mod survey;
 pub mod unchanged;

@@ -432,7 +432,7 @@ impl UnplannedStack {
         let mut plan =
             plan::build_restoring(&tree, &self.record, imported, &self.recreate, self.restoration())?;
         if let Some(adopted) = &self.adopted {
-            plan::adopt(&mut plan, &self.routing.account, &adopted.resources)?;
+            plan::adopt(&mut plan, &adopted.resources)?;
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
         }
         plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;

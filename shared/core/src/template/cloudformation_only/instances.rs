@@ -70,11 +70,11 @@ pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
 fn launchers(resources: &IndexMap<String, Resource>) -> BTreeMap<String, String> {
     let mut launchers = BTreeMap::new();
     for (template, _) in resources.iter().filter(|(_, it)| facts(&it.type_name).has_user_data_of_group) {
-        let launches = |resource: &Resource| {
+        let uses_it = |resource: &Resource| {
             let facts = facts(&resource.type_name);
             facts.may_wait_for_signals && facts.starts_instances && refers_to(&resource.properties, template)
         };
-        let mut users = resources.iter().filter(|(_, resource)| launches(resource));
+        let mut users = resources.iter().filter(|(_, resource)| uses_it(resource));
         if let (Some((user, _)), None) = (users.next(), users.next()) {
             launchers.insert(template.clone(), user.clone());
         }

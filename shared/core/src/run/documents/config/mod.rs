@@ -329,6 +329,12 @@ impl DeployTask {
             || self.stacks.iter().any(|stack| stack.expected_revision.is_some())
     }
 
+    /// Whether a dry run has found that CloudFormation has deployed a stack.
+    pub fn is_of_cloudformation(&self, key: &RecordKey) -> bool {
+        let mut refusals = self.refusals.iter().filter(|it| it.code == Code::DeployedByCloudFormation.name());
+        refusals.any(|refusal| refusal.details.get("stack").is_some_and(|name| name == key.stack.as_str()))
+    }
+
     /// Returns those edges of the run's order that lead from a stack which leaves to one which may get its resources. The first has to
     /// let go of them before the second may delete any.
     pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {

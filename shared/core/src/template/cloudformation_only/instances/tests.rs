@@ -102,7 +102,8 @@ fn p14_metadata_and_policies_decide_which_resources_get_a_stack() {
         "Plain": { "Type": INSTANCE, "Properties": { "UserData": "cfn-signal --stack Web --resource Plain" } },
     }));
     assert_eq!(with_own_stack(&found), ["Configured", "Waiting", "Rolling", "Declining", "Wait", "Unused"]);
-    assert_eq!(text(&found["Wait"].properties[STACK_NAME]), "cdkd-resource-${AWS::StackName}-Wait");
+    let name = json!({ "Fn::Join": ["", ["cdkd-resource-", { "Ref": "AWS::StackName" }, "-Wait"]] });
+    assert_eq!(found["Wait"].properties[STACK_NAME], name);
     assert_eq!(found["Declining"].properties.get(STACK_NAME), None);
     assert_eq!(found["Waiting"].properties["CreationPolicy"], found["Waiting"].creation_policy);
     assert_eq!(found["Configured"].properties["Metadata"], init());

@@ -1,0 +1,130 @@
+//! The last step of an adoption: CloudFormation gives up the resources that cdkd has on record.
+
+use std::collections::BTreeSet;
+
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::RollbackConfiguration;
+use cdkd_core::assembly::stack_policy;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::provider::single_resource_stack::policy_without_replacement;
+use cdkd_core::references::proxy::{Proxy, is_proxy};
+use cdkd_core::references::remains::Remains;
+use cdkd_core::references::scan::Consumer;
+use cdkd_core::run::Run;
+use cdkd_core::state::Record;
+use cdkd_core::template::for_cloudformation::is_retained;
+use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
+
+use super::update::capabilities;
+use super::{StackProgress, describe, kept, managed_again, of_sdk, status, template};
+use crate::references::cloudformation::{CloudFormation, TemplateSource};
+
+impl CloudFormation {
+    /// Deletes a stack, which retains its resources, also its nested stacks. With `kept_outputs`, or with resources that
+    /// remain, it becomes a proxy stack instead. `record` is that of the root, and `updated` has the stacks that this invocation has updated.
+    ///
+    /// # Errors
+    /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
+    pub async fn delete_retaining_stack(
+        &self,
+        run: &Run,
+        (region, stack_id): (&Region, &str),
+        (record, kept_outputs): (Option<&Record>, &[String]),
+        updated: &mut BTreeSet<String>,
+    ) -> Result<StackProgress> {
+        let client = self.client(region);
+        let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
+        let status = status(&stack);
+        if status.ends_with("_IN_PROGRESS") {
+            return Ok(StackProgress::UnderWay);
+        }
+        if status == "DELETE_FAILED" {
+            let message = format!("CloudFormation could not delete the stack `{stack_id}`");
+            return Err(Error::new(Code::CannotAdopt, message).hint(
+                "cdkd has its resources in its state; delete the stack there, and retain what is left",
+            ));
+        }
+        let template = template(&client, stack_id).await?;
+        if is_proxy(&template) {
+            return Ok(StackProgress::Done);
+        }
+        if !is_retained(&template) {
+            return Err(managed_again(&stack));
+        }
+        let Some(record) = record.filter(|record| record.was_deployed()) else {
+            let message = format!("cdkd has forgotten `{stack_id}` during its adoption");
+            return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
+        };
+        let on_record = record.resources().map(|(_, state)| state);
+        let remains = Remains::of_adoption(stack.stack_name().unwrap_or_default(), &template, on_record)?;
+        if stack.enable_termination_protection().unwrap_or_default() {
+            let off = client.update_termination_protection().stack_name(stack_id);
+            let off = off.enable_termination_protection(false).send().await;
+            off.map_err(|error| {
+                of_sdk(&error, &format!("disable the termination protection of `{stack_id}`"))
+            })?;
+        }
+        // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
+        // (<https://github.com/aws/aws-cdk/issues/604>).
+        let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
+        let mut proxy = kept(&stack, kept_outputs);
+        let leaving = stack
+            .outputs()
+            .iter()
+            .filter(|it| !proxy.outputs.contains_key(it.output_key().unwrap_or_default()));
+        let leaving = leaving.filter_map(|output| output.export_name.clone()).collect();
+        let mut consumers = BTreeSet::new();
+        for Consumer { key, .. } in self.importers(&key, leaving).await?.consumers {
+            // The list may still have a stack that was just deleted.
+            if describe(&client, key.stack.as_str()).await?.is_some() {
+                consumers.insert(key.stack.to_string());
+            }
+        }
+        if !consumers.is_empty() {
+            let consumers = Vec::from_iter(consumers).join(", ");
+            return Ok(StackProgress::Imported(format!("{consumers} from `{}`", key.stack)));
+        }
+        if !proxy.is_empty() || !remains.is_empty() {
+            if !updated.insert(stack_id.to_owned()) {
+                let message =
+                    format!("CloudFormation could not make a proxy stack of {key}, which is {status}");
+                let hint = "cdkd has its resources in its state; the events of the stack say why; start the adoption again";
+                return Err(Error::new(Code::CannotAdopt, message).hint(hint));
+            }
+            // The template has the exact values, also those outside ASCII.
+            for (name, literal) in Proxy::of_template(&template).outputs {
+                proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
+            }
+            return self
+                .shrink(&client, run, &key, &remains.add_to(proxy.template(&self.settings.prefix)))
+                .await;
+        }
+        let deleted = client.delete_stack().stack_name(stack_id).send().await;
+        deleted.map_err(|error| of_sdk(&error, &format!("delete the stack `{stack_id}`")))?;
+        Ok(StackProgress::UnderWay)
+    }
+
+    /// Begins to make a proxy stack of one that retains its resources.
+    async fn shrink(
+        &self,
+        client: &Client,
+        run: &Run,
+        key: &RecordKey,
+        template: &Value,
+    ) -> Result<StackProgress> {
+        let update = client.update_stack().stack_name(key.stack.as_str());
+        let place = run.stack_document(key, "proxy.json");
+        let update = match self.runs.template_source(&place, template).await? {
+            TemplateSource::Body(body) => update.template_body(body),
+            TemplateSource::Url(url) => update.template_url(url),
+        };
+        let update = update
+            .set_capabilities(Some(capabilities()))
+            .stack_policy_during_update_body(policy_without_replacement().to_string())
+            .stack_policy_body(stack_policy::ALLOW_ALL);
+        let sent = update.rollback_configuration(RollbackConfiguration::builder().build()).send().await;
+        sent.map_err(|error| of_sdk(&error, &format!("make a proxy stack of {key}")))?;
+        Ok(StackProgress::UnderWay)
+    }
+}

@@ -1,0 +1,412 @@
+//! Reads stacks of CloudFormation, and deletes them without their resources, so that cdkd can manage these.
+//!
+//! Source: AWS CloudFormation API Reference.
+
+mod delete;
+mod retain;
+mod update;
+
+use std::collections::BTreeMap;
+
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::{
+    Parameter, RollbackConfiguration, Stack, StackResource, StackResourceSummary, StackStatus, TemplateStage,
+};
+use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
+use aws_smithy_runtime_api::client::result::SdkError;
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+use cdkd_core::assembly::description::StackDescription;
+use cdkd_core::assembly::stack_policy;
+use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::json::to_utf8;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::proxy::{Proxy, ProxyOutput, is_proxy};
+use cdkd_core::references::scan::{Consumer, Scan};
+use cdkd_core::resource_types::facts;
+use cdkd_core::schema::secret_identifier::concealed;
+use cdkd_core::state::tree::NESTED;
+use cdkd_core::template::cloudformation_only::find_resource_with_macro;
+use cdkd_core::template::for_cloudformation::{StackProtection, pins, probes};
+use cdkd_core::template::yaml;
+use cdkd_core::{Code, Error, Result};
+use futures::future::LocalBoxFuture;
+use serde_json::{Map, Value, json};
+
+pub use self::retain::Retention;
+use crate::clients::failure::Failure;
+use crate::clients::{self, ec2};
+use crate::references::cloudformation::{CloudFormation, existing, is_missing};
+use crate::tasks::{UNLIMITED, try_concurrently};
+
+/// How many requests are under way at once.
+const IN_FLIGHT: usize = 8;
+/// What CloudFormation shows in the place of a secret parameter.
+pub(super) const HIDDEN: &str = "****";
+
+impl CloudFormation {
+    fn client(&self, region: &Region) -> Client {
+        Client::new(&clients::retrying(&self.aws.config, region))
+    }
+
+    /// Describes a stack with its nested stacks, or returns `None` if there is none of this name.
+    ///
+    /// # Errors
+    /// Fails with `CannotAdopt` if an operation on the stack is under way or has failed.
+    pub async fn stack(&self, region: &Region, name: &str) -> Result<Option<StackDescription>> {
+        let client = self.client(region);
+        let Some(stack) = describe(&client, name).await? else { return Ok(None) };
+        let status = status(&stack);
+        if let Some(hint) = unusable(status) {
+            let message = format!("the stack `{name}` of CloudFormation is {status}");
+            return Err(Error::new(Code::CannotAdopt, message).hint(hint));
+        }
+        let mut found = open(client, stack).await?;
+        let mut incomplete = false;
+        incomplete_ids(&mut found, &mut |_| incomplete = true);
+        if incomplete {
+            let known = self.complete_ids(region).await?;
+            incomplete_ids(&mut found, &mut |id| {
+                if let Some(complete) = known.get(id) {
+                    id.clone_from(complete);
+                }
+            });
+        }
+        Ok(Some(found))
+    }
+
+    /// Returns the ARN of the stack of this name, unless there is none.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn stack_id(&self, region: &Region, name: &str) -> Result<Option<String>> {
+        Ok(describe(&self.client(region), name).await?.and_then(|stack| stack.stack_id))
+    }
+
+    /// Whether CloudFormation has resources in a stack of this name.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn has_resources(&self, region: &Region, name: &str) -> Result<bool> {
+        let client = self.client(region);
+        let status = describe(&client, name).await?.and_then(|stack| stack.stack_status);
+        let has_none = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
+        if status.is_none_or(|status| has_none.contains(&status)) {
+            return Ok(false);
+        }
+        let template = parsed(template_text(&client, name, TemplateStage::Original).await?);
+        Ok(!template.is_ok_and(|template| is_proxy(&template)))
+    }
+
+    /// Returns the identifiers of the Elastic IP addresses in a region by their addresses, and those of the security groups of
+    /// the default VPC by their names.
+    async fn complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
+        let describe = async |action: &str, list: &str, filter: &[&str]| {
+            let names = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
+            let filter: Vec<_> = names.into_iter().zip(filter.iter().copied()).collect();
+            ec2::describe(&self.aws.config, region, action, &filter, &[list, "item"]).await
+        };
+        let mut ids = BTreeMap::new();
+        for address in describe("DescribeAddresses", "addressesSet", &[]).await? {
+            let pair = address.get("publicIp").zip(address.get("allocationId"));
+            ids.extend(pair.map(|(ip, allocation)| (ip.clone(), format!("{ip}|{allocation}"))));
+        }
+        let vpcs = describe("DescribeVpcs", "vpcSet", &["is-default", "true"]).await?;
+        for vpc in vpcs
+            .iter()
+            .filter(|vpc| vpc.get("isDefault").is_some_and(|it| it == "true"))
+            .filter_map(|vpc| vpc.get("vpcId"))
+        {
+            for group in describe("DescribeSecurityGroups", "securityGroupInfo", &["vpc-id", vpc]).await? {
+                ids.extend(group.get("groupName").cloned().zip(group.get("groupId").cloned()));
+            }
+        }
+        Ok(ids)
+    }
+
+    /// Returns the stacks of CloudFormation that import any of these exports of a stack.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub fn importers<'f>(
+        &'f self,
+        producer: &'f RecordKey,
+        exports: Vec<String>,
+    ) -> Pending<'f, Result<Scan>> {
+        Box::pin(async move {
+            if exports.is_empty() {
+                return Ok(Scan::default());
+            }
+            let client = &self.client(&producer.region);
+            let lists = exports.into_iter().map(|export| async move {
+                let imports = client.list_imports().export_name(&export).into_paginator().items().send();
+                let names: Vec<String> = match imports.try_collect().await {
+                    Ok(names) => names,
+                    // CloudFormation answers so if nobody imports it.
+                    Err(error) if Failure::of(&error).message.contains("not imported") => Vec::new(),
+                    Err(error) => return Err(of_sdk(&error, &format!("list the imports of `{export}`"))),
+                };
+                let importer = |name: &String| {
+                    Ok(Consumer {
+                        key: RecordKey::new(name.parse()?, producer.region.clone()),
+                        export: export.clone(),
+                    })
+                };
+                names.iter().map(importer).collect::<Result<Vec<_>>>()
+            });
+            let lists = try_concurrently(IN_FLIGHT, lists).await?;
+            let mut consumers = lists.concat();
+            consumers.sort();
+            Ok(Scan { consumers, ..Scan::default() })
+        })
+    }
+
+    /// Returns the name of the stack of CloudFormation to which a resource belongs, if there is one.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn owner(&self, region: &Region, type_name: &str, physical_id: &str) -> Result<Option<String>> {
+        let client = self.client(region);
+        match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
+            Ok(response) => {
+                let mut resources = response.stack_resources.unwrap_or_default().into_iter();
+                // Resources of other types may have the same name.
+                let is_it = |it: &StackResource| {
+                    it.physical_resource_id() == Some(physical_id) && it.resource_type() == Some(type_name)
+                };
+                Ok(resources.find(is_it).and_then(|resource| resource.stack_name))
+            }
+            Err(error) if is_missing(&Failure::of(&error)) => Ok(None),
+            Err(error) => Err(of_sdk(&error, &format!("ask CloudFormation who has `{physical_id}`"))),
+        }
+    }
+}
+
+/// Returns the outputs of a stack with these names.
+fn kept(stack: &Stack, names: &[String]) -> Proxy {
+    let outputs = stack.outputs().iter().filter_map(|output| {
+        let name = output.output_key.clone().filter(|name| names.contains(name))?;
+        Some((name, ProxyOutput { value: output.output_value.clone()?, export: output.export_name.clone() }))
+    });
+    Proxy { outputs: outputs.collect(), ..Proxy::default() }
+}
+
+/// Returns what to do about a stack whose status does not let cdkd take it over.
+fn unusable(status: &str) -> Option<&'static str> {
+    match status {
+        "ROLLBACK_COMPLETE" => Some("CloudFormation could not create it, and it has no resources: delete it"),
+        _ if status.ends_with("_COMPLETE") => None,
+        _ if status.ends_with("_IN_PROGRESS") => Some("wait until CloudFormation has finished"),
+        "DELETE_FAILED" => {
+            Some("delete it again, and retain the resources that CloudFormation cannot delete")
+        }
+        _ => Some("repeat the update with `cdk deploy`"),
+    }
+}
+
+/// Somebody has updated a stack with CloudFormation after an interrupted adoption.
+fn managed_again(stack: &Stack) -> Error {
+    let name = stack.stack_name().unwrap_or_default();
+    let message =
+        format!("CloudFormation manages the resources of `{name}` again, and cdkd has them in its state");
+    Error::new(Code::CannotAdopt, message).hint(format!(
+        "let cdkd forget them with `cdkdctl destroy {name} --retain-all`, and take the stack over again"
+    ))
+}
+
+/// Visits the physical ids in a stack and its nested stacks of which only EC2 can make identifiers for Cloud Control.
+fn incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
+    for (logical_id, physical_id) in &mut stack.resources {
+        let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
+        if facts(type_name.unwrap_or_default()).needs_lookup.is_some_and(|needs| needs(physical_id)) {
+            visit(physical_id);
+        }
+    }
+    stack.nested.values_mut().for_each(|nested| incomplete_ids(nested, visit));
+}
+
+/// How far CloudFormation is with what it has to do to a stack.
+#[derive(Debug)]
+pub enum StackProgress {
+    Done,
+    UnderWay,
+    /// Other stacks have to be deleted first. The text names them.
+    Imported(String),
+}
+
+fn triggers_of(configuration: &RollbackConfiguration) -> Option<RollbackTriggers> {
+    let alarm_arns = configuration.rollback_triggers().iter().filter_map(|it| it.arn.clone()).collect();
+    let minutes = configuration.monitoring_time_in_minutes().unwrap_or_default();
+    RollbackTriggers { alarm_arns, monitoring_time_minutes: minutes.unsigned_abs() }.if_any()
+}
+
+/// Reads the template and the resources of a stack, and its nested stacks.
+fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
+    Box::pin(async move {
+        let stack_id = stack.stack_id().unwrap_or_default().to_owned();
+        refuse_nested_stacks_of_macros(&client, &stack_id).await?;
+        let template = template(&client, &stack_id).await?;
+        let listed = resources(&client, &stack_id).await?;
+        let policy = stack_policy::of_owner(&policy(&client, &stack_id).await?, &template);
+        let termination_protection = stack.enable_termination_protection().unwrap_or_default()
+            || StackProtection::of_template(&template).termination_protection;
+        let fetched = fetched(&stack, &template);
+        let fetched = fetched.filter_map(|(it, value)| Some((it.parameter_value.clone()?, value))).collect();
+        let rollback_triggers = stack.rollback_configuration().and_then(triggers_of);
+        let nested = nested(&listed).map(|(logical_id, nested)| {
+            let client = client.clone();
+            async move {
+                let stack = describe(&client, nested).await?.ok_or_else(|| {
+                    Error::new(
+                        Code::CannotAdopt,
+                        format!("the nested stack `{nested}` does not exist any more"),
+                    )
+                })?;
+                Ok::<_, Error>((logical_id.to_owned(), open(client, stack).await?))
+            }
+        });
+        let (hidden, given): (Vec<&Parameter>, Vec<&Parameter>) =
+            stack.parameters().iter().partition(|it| it.parameter_value() == Some(HIDDEN));
+        let given = given
+            .into_iter()
+            .filter(|it| !it.parameter_key().is_some_and(pins::is_pin))
+            .filter_map(|it| Some((it.parameter_key()?.to_owned(), json!(it.parameter_value()?))));
+        let tags = stack.tags().iter();
+        let tags = tags.filter_map(|tag| Some((tag.key()?.to_owned(), json!(tag.value()?))));
+        let exports =
+            stack.outputs().iter().filter_map(|it| it.export_name.clone().zip(it.output_key.clone()));
+        let outputs = stack.outputs().iter().filter_map(|it| it.output_key.clone());
+        Ok(StackDescription {
+            template,
+            parameters: given.collect(),
+            hidden_parameters: hidden.into_iter().filter_map(|it| it.parameter_key.clone()).collect(),
+            tags: tags.collect::<Map<_, _>>(),
+            termination_protection,
+            policy,
+            fetched,
+            notification_arns: stack.notification_arns().to_vec(),
+            role: stack.role_arn.clone(),
+            outputs: outputs.filter(|name| !probes::is_probe(name)).collect(),
+            exports: exports.collect(),
+            rollback_triggers,
+            nested: try_concurrently(UNLIMITED, nested).await?.into_iter().collect(),
+            resources: listed
+                .iter()
+                .filter_map(|it| {
+                    Some((
+                        it.logical_resource_id()?.to_owned(),
+                        concealed(it.resource_type()?, it.physical_resource_id()?),
+                    ))
+                })
+                .collect(),
+            last_update: updated_at(&stack),
+            stack_id,
+        })
+    })
+}
+
+/// Returns the policy that a stack has, or the empty text.
+async fn policy(client: &Client, stack_id: &str) -> Result<String> {
+    let found = client.get_stack_policy().stack_name(stack_id).send().await;
+    let found = found.map_err(|error| of_sdk(&error, &format!("read the policy of `{stack_id}`")))?;
+    Ok(found.stack_policy_body.unwrap_or_default())
+}
+
+async fn set_policy(client: &Client, stack_id: &str, policy: &str) -> Result<()> {
+    let set = client.set_stack_policy().stack_name(stack_id).stack_policy_body(policy).send().await;
+    set.map(drop).map_err(|error| of_sdk(&error, &format!("set the policy of `{stack_id}`")))
+}
+
+/// Returns the parameters of a stack that come from Parameter Store, each with the value that its resources have.
+fn fetched<'s>(stack: &'s Stack, template: &'s Value) -> impl Iterator<Item = (&'s Parameter, String)> {
+    stack.parameters().iter().filter_map(|parameter| {
+        let value = pins::value(template, parameter.parameter_key()?).or(parameter.resolved_value())?;
+        Some((parameter, value.to_owned()))
+    })
+}
+
+/// Returns when a stack was last updated, in milliseconds since 1970, or 0 if it was only created.
+fn updated_at(stack: &Stack) -> i64 {
+    stack.last_updated_time().and_then(|time| time.to_millis().ok()).unwrap_or_default()
+}
+
+fn status(stack: &Stack) -> &str {
+    stack.stack_status().map_or("", StackStatus::as_str)
+}
+
+async fn resources(client: &Client, stack_id: &str) -> Result<Vec<StackResourceSummary>> {
+    let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
+    let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;
+    let mut listed =
+        listed.map_err(|error| of_sdk(&error, &format!("list the resources of `{stack_id}`")))?;
+    // CloudFormation may also list what it has deleted.
+    listed.retain(|it| it.resource_status().is_none_or(|status| !status.as_str().starts_with("DELETE_")));
+    Ok(listed)
+}
+
+/// Returns the logical ids and the ARNs of the nested stacks among resources.
+fn nested(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &str)> {
+    let nested = resources.iter().filter(|resource| resource.resource_type() == Some(NESTED));
+    nested.filter_map(|resource| Some((resource.logical_resource_id()?, resource.physical_resource_id()?)))
+}
+
+/// Returns the description of a stack, unless it does not exist any more.
+async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
+    match client.describe_stacks().stack_name(name).send().await {
+        Ok(response) => Ok(existing(response.stacks.unwrap_or_default())),
+        Err(error) if is_missing(&Failure::of(&error)) => Ok(None),
+        Err(error) => Err(of_sdk(&error, &format!("ask CloudFormation for the stack `{name}`"))),
+    }
+}
+
+/// Refuses a stack with nested stacks that macros have made. The templates of the app do not have these.
+async fn refuse_nested_stacks_of_macros(client: &Client, stack_id: &str) -> Result<()> {
+    let written = parsed(template_text(client, stack_id, TemplateStage::Original).await?).unwrap_or_default();
+    let Some(name) = find_resource_with_macro(&written) else { return Ok(()) };
+    let message = format!("CloudFormation has made a nested stack for `{name}` in `{stack_id}` with a macro");
+    Err(Error::new(Code::CannotAdopt, message).hint(
+        "remove it from the app, such as the rotation of a secret, and deploy it with `cdk deploy`; add it again once cdkd has the stack",
+    ))
+}
+
+async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) -> Result<String> {
+    let found = client.get_template().stack_name(stack_id).template_stage(stage).send().await;
+    let found = found.map_err(|error| of_sdk(&error, &format!("read the template of `{stack_id}`")))?;
+    Ok(found.template_body.unwrap_or_default())
+}
+
+async fn template(client: &Client, stack_id: &str) -> Result<Value> {
+    parsed(template_text(client, stack_id, TemplateStage::Processed).await?)
+        .map_err(|why| Error::new(Code::CannotAdopt, format!("`{stack_id}` cannot be taken over: {why}")))
+}
+
+/// Parses a template in JSON or YAML. CloudFormation returns it as it was written.
+pub(super) fn parsed(text: String) -> Result<Value, String> {
+    let json = yaml::to_json(to_utf8(text.into_bytes())).map_err(|error| error.message().to_owned())?;
+    serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
+}
+
+fn of_sdk<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>, doing: &str) -> Error {
+    Failure::of(error).into_error(doing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elastic_ips_are_found_in_nested_stacks_too() {
+        let template = |kind: &str| json!({ "Resources": { "A": { "Type": kind } } });
+        let stack = |kind: &str| StackDescription {
+            template: template(kind),
+            resources: [("A".to_owned(), kind.to_owned())].into(),
+            ..StackDescription::default()
+        };
+        let mut parent = stack("AWS::EC2::VPC");
+        parent.nested.insert("Child".to_owned(), stack("AWS::EC2::EIP"));
+        incomplete_ids(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
+        let ids = parent.adopted().resources.into_iter().collect::<Vec<_>>();
+        let id = |path: &str, physical_id: &str| (path.to_owned(), physical_id.to_owned());
+        assert_eq!(ids, [id("A", "AWS::EC2::VPC"), id("Child~A", "AWS::EC2::EIP|eipalloc-1")]);
+    }
+}

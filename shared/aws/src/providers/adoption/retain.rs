@@ -1,0 +1,184 @@
+//! The first step of an adoption: CloudFormation retains all resources, tells the attributes that only it knows, and may then
+//! change nothing.
+//!
+//! CloudFormation has ignored updates that change only a `DeletionPolicy`
+//! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/1543>). So the metadata of each resource changes
+//! with it, and no stack is deleted before its template says that everything stays.
+
+use std::collections::BTreeSet;
+
+use aws_sdk_cloudformation::types::Stack;
+use cdkd_core::assembly::stack_policy;
+use cdkd_core::references::proxy::is_proxy;
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::adoption::{ProbedAttributes, Survey};
+use cdkd_core::run::documents::config::StackTreeIds;
+use cdkd_core::template::for_cloudformation::{
+    StackProtection, is_being_adopted, is_retained, probes, retained, texts, with_literals,
+};
+use cdkd_core::{Code, Error, Result};
+use serde_json::{Value, json};
+
+use super::update::Update;
+use super::{
+    StackProgress, describe, kept, managed_again, nested, policy, resources, set_policy, status, template,
+    updated_at,
+};
+use crate::references::cloudformation::CloudFormation;
+
+/// What one invocation knows while it makes CloudFormation retain resources.
+pub struct Retention<'r> {
+    cloudformation: &'r CloudFormation,
+    run: &'r Run,
+    survey: &'r Survey,
+    probed: ProbedAttributes,
+    /// The stacks that this invocation has told to retain their resources.
+    updated: BTreeSet<String>,
+}
+
+impl<'r> Retention<'r> {
+    /// Goes on from what earlier invocations of the run have found out.
+    ///
+    /// # Errors
+    /// Fails if their document cannot be read.
+    pub async fn new(cloudformation: &'r CloudFormation, run: &'r Run, survey: &'r Survey) -> Result<Self> {
+        let earlier = cloudformation.runs.documents(run).own().await?;
+        let first = || ProbedAttributes { execution: run.execution.clone(), ..ProbedAttributes::default() };
+        Ok(Self {
+            cloudformation,
+            run,
+            survey,
+            probed: earlier.unwrap_or_else(first),
+            updated: BTreeSet::new(),
+        })
+    }
+
+    /// Writes the attributes that are known so far. Returns the run with the digest of the document.
+    ///
+    /// # Errors
+    /// Fails if it cannot be written.
+    pub async fn save(&self) -> Result<Run> {
+        self.cloudformation.runs.documents(self.run).write(&self.probed).await
+    }
+
+    /// Takes the next step with a stack and its nested stacks. Without a `last_update`, the stack is on record, and has to be as an
+    /// earlier adoption left it.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses an update, or cannot finish it.
+    pub async fn advance(&mut self, tree: &StackTreeIds) -> Result<StackProgress> {
+        let client = &self.cloudformation.client(&tree.region);
+        // An update of a parent updates its nested stacks, so the parent comes first.
+        let mut waiting = Vec::from_iter(tree.ids.first().cloned());
+        let mut finished = Vec::new();
+        while let Some(stack_id) = waiting.pop() {
+            let Some(stack) = describe(client, &stack_id).await? else { continue };
+            if status(&stack).ends_with("_IN_PROGRESS") {
+                return Ok(StackProgress::UnderWay);
+            }
+            let mut template = template(client, &stack_id).await?;
+            if is_proxy(&template) {
+                continue;
+            }
+            let Self { cloudformation, run, survey, .. } = *self;
+            texts::restore(&mut template, &survey.texts);
+            let update = Update { cloudformation, client, run, stack: &stack, texts: &survey.texts };
+            let of_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
+            if self.retain(&update, &template, of_root).await?
+                || self.probe(&update, &template, of_root).await?
+            {
+                return Ok(StackProgress::UnderWay);
+            }
+            waiting.extend(nested(&resources(client, &stack_id).await?).map(|(_, id)| id.to_owned()));
+            finished.push(stack_id);
+        }
+        for stack_id in finished {
+            set_policy(client, &stack_id, stack_policy::DENY_ALL).await?;
+        }
+        Ok(StackProgress::Done)
+    }
+
+    /// Begins the update after which a stack retains its resources. Returns `false` if it has had that one.
+    ///
+    /// The exports that stay get literal values in the same update. If CloudFormation refuses that, the stack is as before.
+    async fn retain(
+        &mut self,
+        update: &Update<'_>,
+        template: &Value,
+        of_root: Option<&StackTreeIds>,
+    ) -> Result<bool> {
+        let stack = update.stack;
+        let (stack_id, status) = (stack.stack_id().unwrap_or_default(), status(stack));
+        let is_on_record = of_root.is_some_and(|tree| tree.last_update.is_none());
+        let kept_outputs = of_root.filter(|_| !is_on_record).map(|tree| tree.kept_outputs.as_slice());
+        let mut kept = kept(stack, kept_outputs.unwrap_or_default());
+        // CloudFormation lets any other output change later.
+        kept.outputs.retain(|_, output| output.export.is_some());
+        let literal =
+            with_literals(template, kept.outputs.iter().map(|(name, it)| (name.as_str(), it.value.as_str())));
+        // An earlier release has not marked a template that retained everything anyway.
+        let is_marked = is_being_adopted(template) || is_on_record;
+        let is_ready = is_marked && is_retained(template) && literal == *template;
+        if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {
+            let literals = if kept.is_empty() { "" } else { " and literal values of the exports in use" };
+            let message = format!(
+                "CloudFormation could not set `DeletionPolicy`{literals} in `{stack_id}`, which is {status}"
+            );
+            return Err(Error::new(Code::CannotAdopt, message).hint("the events of the stack say why"));
+        }
+        if is_ready {
+            return Ok(false);
+        }
+        of_root.map_or(Ok(()), |tree| check_unchanged(stack, tree))?;
+        let protection = StackProtection {
+            policy: stack_policy::of_owner(&policy(update.client, stack_id).await?, template),
+            termination_protection: stack.enable_termination_protection().unwrap_or_default(),
+        };
+        let mut next = retained(&literal);
+        protection.add_to(&mut next);
+        if let Some(refusal) = update.begin(&next).await? {
+            return Err(update.refused(&refusal));
+        }
+        self.updated.insert(stack_id.to_owned());
+        Ok(true)
+    }
+
+    /// Begins an update with [probes]. Returns `false` if no attribute of the stack is left to find out.
+    async fn probe(
+        &mut self,
+        update: &Update<'_>,
+        template: &Value,
+        of_root: Option<&StackTreeIds>,
+    ) -> Result<bool> {
+        let stack_id = update.stack.stack_id().unwrap_or_default();
+        let Some(wanted) = self.survey.attributes.get(stack_id) else { return Ok(false) };
+        let in_use = of_root.map(|tree| tree.kept_outputs.as_slice()).unwrap_or_default();
+        let outputs = update.stack.outputs().iter();
+        let outputs =
+            outputs.filter_map(|it| Some((it.output_key.clone()?, json!(it.output_value)))).collect();
+        let probing = self.probed.stacks.entry(stack_id.to_owned()).or_default();
+        let batch = probing.advance(wanted, &outputs, probes::room(template, in_use));
+        if batch.is_empty() {
+            return Ok(false);
+        }
+        // A template that is refused counts like an update that fails: the stack does not get the outputs.
+        update.begin(&probes::with(template, &batch, in_use)).await?;
+        probing.note_sent(batch);
+        self.save().await.map(|_| true)
+    }
+}
+
+/// Refuses a stack that is not as this run has read it, or as an earlier one has put it on record.
+fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
+    match tree.last_update {
+        None => Err(managed_again(stack)),
+        Some(last_update) if last_update == updated_at(stack) => Ok(()),
+        Some(_) => {
+            let message = format!(
+                "CloudFormation has updated `{}` since it was read",
+                stack.stack_id().unwrap_or_default()
+            );
+            Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"))
+        }
+    }
+}

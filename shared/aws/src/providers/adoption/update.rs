@@ -1,0 +1,303 @@
+//! Gives a stack of CloudFormation another template that changes none of its resources.
+//!
+//! The template that CloudFormation returns is not always the one that it has carried out: it loses [letters](texts), and
+//! [some parameters](pins) get a new value with each update. So a change set has to show that no property changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aws_sdk_cloudformation::Client;
+use aws_sdk_cloudformation::types::{
+    Capability, ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, Parameter, ResourceAttribute,
+    ResourceChange, ResourceChangeDetail, Stack,
+};
+use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
+use cdkd_core::run::Run;
+use cdkd_core::template::for_cloudformation::{pins, retained, texts};
+use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
+
+use super::{IN_FLIGHT, describe, fetched, nested, of_sdk, policy, resources, set_policy, template};
+use crate::clients::failure::Failure;
+use crate::references::cloudformation::{CloudFormation, TemplateSource};
+use crate::tasks::try_concurrently;
+use crate::{settings, system};
+
+/// The time between two polls of a change set.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// An update of one stack.
+pub(super) struct Update<'u> {
+    pub cloudformation: &'u CloudFormation,
+    pub client: &'u Client,
+    pub run: &'u Run,
+    pub stack: &'u Stack,
+    /// The texts of the app with letters outside ASCII.
+    pub texts: &'u [String],
+}
+
+/// Why CloudFormation does not accept a template.
+pub(super) struct Refusal(pub String);
+
+/// What a change set shows.
+enum Preview {
+    /// No property changes. If nothing else of a resource does, the change set may not be executable.
+    Harmless {
+        change_set: String,
+        is_empty: bool,
+    },
+    /// These properties change.
+    Changes(Vec<String>),
+    Refused(Refusal),
+}
+
+pub(super) fn capabilities() -> Vec<Capability> {
+    vec![Capability::CapabilityIam, Capability::CapabilityNamedIam, Capability::CapabilityAutoExpand]
+}
+
+impl Update<'_> {
+    fn name(&self) -> &str {
+        self.stack.stack_name().unwrap_or_default()
+    }
+
+    fn id(&self) -> &str {
+        self.stack.stack_id().unwrap_or_default()
+    }
+
+    fn doing(&self) -> String {
+        format!("update the stack `{}` of CloudFormation", self.name())
+    }
+
+    /// Begins the update, unless CloudFormation refuses the template.
+    ///
+    /// # Errors
+    /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
+    pub async fn begin(&self, template: &Value) -> Result<Option<Refusal>> {
+        self.check_nested_stacks().await?;
+        let first = self.preview(template).await?;
+        if let Preview::Harmless { change_set, is_empty: false } = &first
+            && stack_policy::frozen(&policy(self.client, self.id()).await?, template).is_empty()
+        {
+            let execute = self.client.execute_change_set().stack_name(self.id()).change_set_name(change_set);
+            return execute.send().await.map(|_| None).map_err(|error| of_sdk(&error, &self.doing()));
+        }
+        let (template, preview) = if let Preview::Changes(_) = first {
+            let values = fetched(self.stack, template);
+            let values = values.filter_map(|(it, value)| Some((it.parameter_key.clone()?, value))).collect();
+            let pinned = pins::pinned(template, &values);
+            let second = self.preview(&pinned).await?;
+            (pinned, second)
+        } else {
+            (template.clone(), first)
+        };
+        match preview {
+            Preview::Harmless { change_set, .. } => self.discard(&change_set).await?,
+            Preview::Changes(changed) => return Err(self.would_change(&changed)),
+            Preview::Refused(refusal) => return Ok(Some(refusal)),
+        }
+        self.update_directly(&template).await
+    }
+
+    /// An update of a parent updates its nested stacks, with the templates that they had before an adoption.
+    async fn check_nested_stacks(&self) -> Result<()> {
+        let mut ids = vec![self.id().to_owned()];
+        let mut visited = 0;
+        while let Some(id) = ids.get(visited) {
+            let inside = resources(self.client, id).await?;
+            ids.extend(nested(&inside).map(|(_, id)| id.to_owned()));
+            visited += 1;
+        }
+        let checks = ids.iter().skip(1).map(|id| async move {
+            let Some(child) = describe(self.client, id).await? else { return Ok(()) };
+            Update { stack: &child, ..*self }.check_as_nested().await
+        });
+        try_concurrently(IN_FLIGHT, checks).await.map(drop)
+    }
+
+    async fn check_as_nested(&self) -> Result<()> {
+        let mut template = template(self.client, self.id()).await?;
+        texts::restore(&mut template, self.texts);
+        let present = policy(self.client, self.id()).await?;
+        let of_owner = stack_policy::of_owner(&present, &template);
+        if of_owner != present {
+            // The stack is about to lose the metadata that has this policy.
+            set_policy(self.client, self.id(), if of_owner.is_empty() { ALLOW_ALL } else { &of_owner })
+                .await?;
+        }
+        match self.preview(&retained(&pins::unpinned(&template))).await? {
+            Preview::Harmless { change_set, .. } => self.discard(&change_set).await,
+            Preview::Changes(changed) => Err(self.would_change(&changed)),
+            Preview::Refused(refusal) => Err(self.refused(&refusal)),
+        }
+    }
+
+    /// Unlike a change set, this overrides a stack policy that forbids even new metadata, and lets nothing be replaced.
+    async fn update_directly(&self, template: &Value) -> Result<Option<Refusal>> {
+        let update = self.client.update_stack().stack_name(self.id()).set_tags(self.stack.tags.clone());
+        let update = match self.source(template).await? {
+            TemplateSource::Body(body) => update.template_body(body),
+            TemplateSource::Url(url) => update.template_url(url),
+        };
+        let update =
+            update.set_parameters(Some(self.parameters(template))).set_capabilities(Some(capabilities()));
+        let sent = update.stack_policy_during_update_body(ONLY_MODIFY).send().await;
+        sent.map(|_| None).or_else(|error| self.refusal(Failure::of(&error)).map(Some))
+    }
+
+    /// Fails unless a request was refused because of its template.
+    fn refusal(&self, failure: Failure) -> Result<Refusal> {
+        if failure.message.starts_with("Template") {
+            return Ok(Refusal(failure.message));
+        }
+        Err(failure.into_error(&self.doing()))
+    }
+
+    async fn discard(&self, change_set: &str) -> Result<()> {
+        let deleted =
+            self.client.delete_change_set().stack_name(self.id()).change_set_name(change_set).send();
+        deleted.await.map(drop).map_err(|error| of_sdk(&error, &self.doing()))
+    }
+
+    async fn source(&self, template: &Value) -> Result<TemplateSource> {
+        let key = self.run.document(&format!("retained/{}.json", self.name()));
+        self.cloudformation.runs.template_source(&key, template).await
+    }
+
+    fn parameters(&self, template: &Value) -> Vec<Parameter> {
+        let names = self.stack.parameters().iter().filter_map(Parameter::parameter_key);
+        let declared = names.filter(|name| template["Parameters"].get(name).is_some());
+        declared
+            .map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build())
+            .collect()
+    }
+
+    /// Creates a change set, and waits for it.
+    async fn preview(&self, template: &Value) -> Result<Preview> {
+        let create =
+            self.client.create_change_set().stack_name(self.id()).change_set_type(ChangeSetType::Update);
+        let create = create.change_set_name(format!("cdkd-adopt-{}", settings::now()));
+        let create = match self.source(template).await? {
+            TemplateSource::Body(body) => create.template_body(body),
+            TemplateSource::Url(url) => create.template_url(url),
+        };
+        let create = create.set_parameters(Some(self.parameters(template))).set_tags(self.stack.tags.clone());
+        let created = create.set_capabilities(Some(capabilities())).send().await;
+        let change_set = match created.map_err(|error| Failure::of(&error)) {
+            Ok(created) => created.id.unwrap_or_default(),
+            Err(failure) => return self.refusal(failure).map(Preview::Refused),
+        };
+        let previewed = match changes(self.client, self.id(), &change_set).await? {
+            Ok(previewed) => previewed,
+            Err(refusal) => return Ok(Preview::Refused(refusal)),
+        };
+        let changed: Vec<String> = previewed.iter().flat_map(|it| changed_properties(it, template)).collect();
+        if changed.is_empty() {
+            return Ok(Preview::Harmless { change_set, is_empty: previewed.is_empty() });
+        }
+        // Nobody may execute it by mistake.
+        self.discard(&change_set).await?;
+        Ok(Preview::Changes(changed))
+    }
+
+    pub fn refused(&self, Refusal(reason): &Refusal) -> Error {
+        Error::new(
+            Code::CannotAdopt,
+            format!("CloudFormation cannot update the stack `{}`: {reason}", self.id()),
+        )
+    }
+
+    fn would_change(&self, changed: &[String]) -> Error {
+        let message = format!(
+            "CloudFormation would change resources of `{}` when it is told to retain them: {}",
+            self.name(),
+            changed.join(", ")
+        );
+        Error::new(Code::CannotAdopt, message).hint(
+            "if they have letters outside ASCII, adopt the stack in the folder of its app; if a value of Parameter Store has changed, deploy the app with `cdk deploy` first",
+        )
+    }
+}
+
+/// Waits for a change set, and returns what it would change.
+async fn changes(
+    client: &Client,
+    stack_id: &str,
+    change_set: &str,
+) -> Result<Result<Vec<ResourceChange>, Refusal>> {
+    let (mut changes, mut next) = (Vec::new(), None);
+    loop {
+        let page = client.describe_change_set().stack_name(stack_id).change_set_name(change_set);
+        let page = page.set_next_token(next.clone()).send().await;
+        let page =
+            page.map_err(|error| of_sdk(&error, &format!("read what an update of `{stack_id}` changes")))?;
+        let reason = page.status_reason().unwrap_or_default();
+        match page.status() {
+            Some(ChangeSetStatus::CreateComplete) => {}
+            Some(ChangeSetStatus::Failed) if reason.contains("didn't contain changes") => {
+                return Ok(Ok(changes));
+            }
+            Some(ChangeSetStatus::Failed) => return Ok(Err(Refusal(reason.to_owned()))),
+            _ => {
+                system::sleep(PAUSE).await;
+                continue;
+            }
+        }
+        changes.extend(page.changes.unwrap_or_default().into_iter().filter_map(|it| it.resource_change));
+        next = page.next_token;
+        if next.is_none() {
+            return Ok(Ok(changes));
+        }
+    }
+}
+
+/// Returns the properties that a change set certainly changes, or the logical id of a resource that it adds or removes. Where a
+/// value depends on another resource, it stays the same if that one does.
+fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> {
+    let id = change.logical_resource_id().unwrap_or_default();
+    if change.action() != Some(&ChangeAction::Modify) {
+        return vec![id.to_owned()];
+    }
+    let certain = change.details().iter().filter(|it| it.evaluation() == Some(&EvaluationType::Static));
+    let is_explained = |detail: &&ResourceChangeDetail| {
+        let name = detail.target().and_then(|target| target.name()).unwrap_or_default();
+        // A question mark may stand for a lost letter, and that change would hide behind the other.
+        let may_be_garbled = template["Resources"][id]["Properties"][name].to_string().contains('?');
+        !may_be_garbled && detail.causing_entity().is_some_and(|cause| pins::is_harmless(template, cause))
+    };
+    let targets = certain.filter(|detail| !is_explained(detail)).filter_map(|detail| detail.target());
+    let is_value = |attribute: &ResourceAttribute| {
+        [ResourceAttribute::Properties, ResourceAttribute::Tags].contains(attribute)
+    };
+    let properties = targets.filter(|target| target.attribute().is_some_and(is_value));
+    let names: BTreeSet<&str> = properties.map(|target| target.name().unwrap_or_default()).collect();
+    names.into_iter().map(|name| format!("{id}.{name}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_sdk_cloudformation::types::ResourceTargetDefinition;
+
+    use super::*;
+
+    #[test]
+    fn what_an_update_changes_besides_the_policies() {
+        let detail = |attribute: ResourceAttribute, name: &str, evaluation: EvaluationType| {
+            let target = ResourceTargetDefinition::builder().attribute(attribute).name(name).build();
+            ResourceChangeDetail::builder().target(target).evaluation(evaluation).build()
+        };
+        let change = |action: ChangeAction| {
+            let policy = detail(ResourceAttribute::DeletionPolicy, "", EvaluationType::Static);
+            ResourceChange::builder().action(action).logical_resource_id("A").details(policy)
+        };
+        let property = |evaluation| detail(ResourceAttribute::Properties, "ImageId", evaluation);
+        for (change, expected) in [
+            (change(ChangeAction::Modify), None),
+            // The template URL of a nested stack, or a reference to another resource.
+            (change(ChangeAction::Modify).details(property(EvaluationType::Dynamic)), None),
+            (change(ChangeAction::Modify).details(property(EvaluationType::Static)), Some("A.ImageId")),
+            (change(ChangeAction::Remove), Some("A")),
+        ] {
+            assert_eq!(changed_properties(&change.build(), &Value::Null), Vec::from_iter(expected));
+        }
+    }
+}

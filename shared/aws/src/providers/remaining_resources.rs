@@ -1,0 +1,297 @@
+//! Changes and deletes the resources that [remain](cdkd_core::references::remains) in adopted stacks of CloudFormation.
+//!
+//! Several resources share a stack, so its status does not tell what has become of one call. Its template does, because
+//! CloudFormation returns to the earlier one if an update fails.
+
+use std::time::Duration;
+
+use cdkd_core::protocol::stack_status::failure_of;
+use cdkd_core::provider::single_resource_stack::{self, policy_without_replacement};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
+use cdkd_core::references::proxy::{self, Proxy};
+use cdkd_core::references::remains::{Address, Remains};
+use cdkd_core::resource_types::Service;
+use cdkd_core::schema;
+use cdkd_core::services::Operation;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+use super::cloud_control::refused;
+use super::single_resource_stacks::{CAPABILITIES, NEXT_POLL, SingleResourceStacks, outputs};
+use crate::clients::failure::Failure;
+use crate::references::cloudformation::is_missing;
+use crate::{settings, system};
+
+/// What takes the place of a request token of Cloud Control: `remains|{operation}|{type}|{address}|{mark of the call}`.
+const TOKEN: &str = "remains|";
+
+/// One remaining resource.
+pub struct RemainingResource<'a> {
+    pub stacks: SingleResourceStacks<'a>,
+    pub address: Address<'a>,
+    /// Whoever has it may read a template and send the next one.
+    pub turn: &'a Mutex<()>,
+}
+
+/// The stack of a resource.
+struct Found {
+    description: Value,
+    template: Value,
+    remains: Remains,
+}
+
+impl Found {
+    fn is_busy(&self) -> bool {
+        self.description["StackStatus"].as_str().is_some_and(|status| status.ends_with("_IN_PROGRESS"))
+    }
+}
+
+/// A call that has begun.
+#[derive(Clone, Copy)]
+pub struct Call<'a> {
+    operation: Operation,
+    type_name: &'a str,
+    pub address: Address<'a>,
+    mark: &'a str,
+}
+
+impl<'a> Call<'a> {
+    /// Returns `None` unless a request token is about a remaining resource.
+    pub fn parse(request_token: &'a str) -> Option<Self> {
+        let parts: Vec<&str> = request_token.strip_prefix(TOKEN)?.split('|').collect();
+        let [operation, type_name, address, mark] = parts[..] else { return None };
+        Some(Self {
+            operation: Operation::parse(operation)?,
+            type_name,
+            address: Address::parse(address)?,
+            mark,
+        })
+    }
+
+    fn progress(self, status: Status, model: Option<Value>) -> Progress {
+        let Self { operation, type_name, address, mark } = self;
+        Progress {
+            request_token: format!("{TOKEN}{}|{type_name}|{address}|{mark}", operation.name()),
+            identifier: (status == Status::Success).then(|| address.to_string()),
+            retry_after: Some(settings::now() + NEXT_POLL),
+            status,
+            model,
+        }
+    }
+}
+
+impl RemainingResource<'_> {
+    /// Begins an update or a delete. `desired` are the properties that the resource shall have.
+    pub async fn send(&self, intent: &Intent, desired: &Value) -> ProviderResult<Progress> {
+        let Intent { operation, type_name, client_token, .. } = intent;
+        let call = Call { operation: *operation, type_name, address: self.address, mark: mark(client_token) };
+        let _turn = self.turn.lock().await;
+        if *operation == Operation::Delete {
+            self.take_out("Delete").await?;
+        } else {
+            self.update(intent, desired).await?;
+        }
+        Ok(call.progress(Status::InProgress, None))
+    }
+
+    async fn update(&self, intent: &Intent, desired: &Value) -> ProviderResult<()> {
+        let (logical_id, call) = (self.address.logical_id, mark(&intent.client_token));
+        let mut own = self.stacks.template(intent, desired);
+        loop {
+            let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
+            else {
+                return self.refuse(404, "NotFound", "CloudFormation does not have it any more");
+            };
+            if found.remains.is_written_by(logical_id, call) {
+                return Ok(());
+            }
+            found.remains.insert(logical_id, &own, call);
+            let Err(refusal) = self.begin(&found, intent.denies_replacement).await else { return Ok(()) };
+            own = single_resource_stack::without_refused(own, &refusal.message).ok_or(refusal)?;
+        }
+    }
+
+    /// Begins the update that takes the resource out of the stack. Returns once no other one has to follow.
+    async fn take_out(&self, deletion_policy: &str) -> ProviderResult<()> {
+        let logical_id = self.address.logical_id;
+        let mut sent = None;
+        while let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
+        {
+            found.remains.take_out(logical_id, deletion_policy);
+            if sent.as_ref() == Some(&found.remains) {
+                return self.refuse(400, "GeneralServiceException", &self.reason().await);
+            }
+            self.begin(&found, false).await?;
+            if !found.remains.has(logical_id) {
+                break;
+            }
+            sent = Some(found.remains);
+            system::sleep(Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
+    /// Lets CloudFormation forget the resource, which stays in AWS. A stack that is going back to CloudFormation keeps it.
+    pub async fn leave(&self) -> ProviderResult<()> {
+        let _turn = self.turn.lock().await;
+        if self.wait().await?.is_some_and(|found| proxy::is_proxy(&found.template)) {
+            self.take_out("Retain").await?;
+            self.delete_if_empty(self.wait().await?.as_ref()).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds out how far a call is.
+    pub async fn follow(&self, call: Call<'_>) -> ProviderResult<Progress> {
+        let (found, logical_id) = (self.find().await?, self.address.logical_id);
+        if found.as_ref().is_some_and(Found::is_busy) {
+            return Ok(call.progress(Status::InProgress, None));
+        }
+        let has_succeeded = match (&found, call.operation) {
+            (None, operation) => operation == Operation::Delete,
+            (Some(found), Operation::Delete) => !self.exists(found).await?,
+            (Some(found), _) => found.remains.is_written_by(logical_id, call.mark),
+        };
+        if !has_succeeded {
+            return Ok(call.progress(failure_of(self.reason().await), None));
+        }
+        self.delete_if_empty(found.as_ref()).await?;
+        Ok(call.progress(Status::Success, found.map(|found| self.attributes(call.type_name, &found))))
+    }
+
+    /// Returns the attributes that the stack shows, or `None` if it does not have the resource.
+    pub async fn read(&self, type_name: &str) -> ProviderResult<Option<Value>> {
+        let Some(found) = self.find().await? else { return Ok(None) };
+        Ok(self.exists(&found).await?.then(|| self.attributes(type_name, &found)))
+    }
+
+    /// An update of the stack succeeds even if a resource that has left its template could not be deleted.
+    async fn exists(&self, found: &Found) -> ProviderResult<bool> {
+        if found.template["Resources"].get(self.address.logical_id).is_some() {
+            return Ok(true);
+        }
+        Ok(self.events().await?.first().is_some_and(|last| last["ResourceStatus"] == "DELETE_FAILED"))
+    }
+
+    fn attributes(&self, type_name: &str, found: &Found) -> Value {
+        let own = self.address.own_outputs(&outputs(&found.description));
+        single_resource_stack::read_outputs(&schema::lookup(type_name).unwrap_or_default(), &own).into()
+    }
+
+    async fn delete_if_empty(&self, found: Option<&Found>) -> ProviderResult<()> {
+        let is_empty = |found: &Found| {
+            proxy::is_proxy(&found.template)
+                && found.remains.is_empty()
+                && Proxy::of_template(&found.template).is_empty()
+        };
+        if found.is_some_and(is_empty) {
+            self.ask("DeleteStack", json!({})).await.map_err(|failure| refused(&failure, &self.doing()))?;
+        }
+        Ok(())
+    }
+
+    /// Begins the update that gives the stack the remaining resources of `found`.
+    async fn begin(&self, found: &Found, denies_replacement: bool) -> ProviderResult<()> {
+        let prefix = &self.stacks.invocation.settings.prefix;
+        let template = found.remains.add_to(Proxy::of_template(&found.template).template(prefix));
+        let (parameter, source) = self.stacks.source(self.address.stack, &template).await?;
+        let mut input = json!({ parameter: source, "Capabilities": CAPABILITIES });
+        if denies_replacement {
+            input["StackPolicyDuringUpdateBody"] = policy_without_replacement().to_string().into();
+        }
+        match self.ask("UpdateStack", input).await {
+            Ok(_) => Ok(()),
+            // The exports of the stack have begun to change in the meantime, so the call is repeated.
+            Err(failure) if failure.message.contains("_IN_PROGRESS state") => self.still_busy(),
+            Err(failure) => Err(refused(&failure, &self.doing())),
+        }
+    }
+
+    /// Does the same as [`Self::wait`], and refuses a stack that cdkd may not change.
+    async fn wait_for_proxy(&self) -> ProviderResult<Option<Found>> {
+        let prefix = self.stacks.invocation.settings.prefix.as_str();
+        let is_own =
+            |found: &Found| proxy::is_proxy(&found.template) && proxy::owner(&found.template) == Some(prefix);
+        match self.wait().await? {
+            Some(found) if !is_own(&found) => {
+                let message = "the stack has other resources too; finish its adoption or its release first";
+                self.refuse(400, "DeployedByCloudFormation", message)
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// Waits until CloudFormation does nothing to the stack.
+    async fn wait(&self) -> ProviderResult<Option<Found>> {
+        loop {
+            match self.find().await? {
+                Some(found) if found.is_busy() => {}
+                found => return Ok(found),
+            }
+            if self.stacks.invocation.left(self.stacks.margin).is_zero() {
+                return self.still_busy();
+            }
+            system::sleep(settings::jitter(Duration::from_secs(1))).await;
+        }
+    }
+
+    async fn find(&self) -> ProviderResult<Option<Found>> {
+        let read = async {
+            let description = self.ask("DescribeStacks", json!({})).await?["Stacks"][0].take();
+            let response = self.ask("GetTemplate", json!({})).await?;
+            let template: Value =
+                response["TemplateBody"].as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
+            Ok::<_, Failure>(Found { description, remains: Remains::of_template(&template), template })
+        };
+        match read.await {
+            Ok(found) => {
+                Ok(Some(found).filter(|found| found.description["StackStatus"] != "DELETE_COMPLETE"))
+            }
+            Err(failure) if is_missing(&failure) => Ok(None),
+            Err(failure) => Err(refused(&failure, &self.doing())),
+        }
+    }
+
+    /// Returns the latest events of the resource. The newest comes first.
+    async fn events(&self) -> ProviderResult<Vec<Value>> {
+        let response = self.ask("DescribeStackEvents", json!({})).await;
+        let response = response.map_err(|failure| refused(&failure, &self.doing()))?;
+        let events = response["StackEvents"].as_array().into_iter().flatten();
+        Ok(events.filter(|event| event["LogicalResourceId"] == self.address.logical_id).cloned().collect())
+    }
+
+    async fn reason(&self) -> String {
+        let events = self.events().await.unwrap_or_default();
+        let has_failed =
+            |event: &&Value| event["ResourceStatus"].as_str().is_some_and(|it| it.ends_with("_FAILED"));
+        let reason = events.iter().find(has_failed).and_then(|event| event["ResourceStatusReason"].as_str());
+        reason.map_or_else(
+            || format!("the events of the stack `{}` say why", self.address.stack),
+            str::to_owned,
+        )
+    }
+
+    /// Sends a request with the role that changes resources. CloudFormation goes on with the role of the stack, if that has one.
+    async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
+        let aws = &self.stacks.invocation.aws;
+        input["StackName"] = json!(self.address.stack);
+        let services = aws.services.clone().unwrap_or_else(|| aws.own_service_apis());
+        services.ask(&Service::CloudFormation.idempotent(action).with(input), &self.stacks.key.region).await
+    }
+
+    fn doing(&self) -> String {
+        format!(
+            "change `{}` in the stack `{}` of CloudFormation",
+            self.address.logical_id, self.address.stack
+        )
+    }
+
+    fn refuse<T>(&self, status: u16, code: &str, message: &str) -> ProviderResult<T> {
+        Err(refused(&Failure::new(status, code, message), &self.doing()))
+    }
+
+    /// Returns a refusal after which the call is repeated, if need be by the next invocation.
+    fn still_busy<T>(&self) -> ProviderResult<T> {
+        self.refuse(503, "InProgress", "CloudFormation is still working on the stack")
+    }
+}

@@ -1,0 +1,190 @@
+//! Undoes an adoption that has failed or was stopped: CloudFormation gets its template and its stack policy back.
+
+use std::collections::BTreeMap;
+
+use aws_sdk_cloudformation::types::{
+    ChangeAction, EvaluationType, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
+};
+use cdkd_core::assembly::stack_policy::{ALLOW_ALL, ONLY_MODIFY};
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::check_releasable;
+use cdkd_core::references::proxy::is_proxy;
+use cdkd_core::state::Record;
+use cdkd_core::state::tree::{NESTED, id};
+use cdkd_core::template::for_cloudformation::pins::{is_harmless, pinned, unpinned};
+use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, original};
+use serde_json::{Map, Value};
+
+use super::{ReleasedStack, capabilities, change_set_name, previous_parameters, refused};
+use crate::Client;
+use crate::error::{Error, Result};
+
+/// What CloudFormation has under the name of a stack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InCloudFormation {
+    /// It has no such stack, or only a proxy stack.
+    Nothing,
+    Deployed,
+    /// An adoption has begun, and has neither ended nor been undone.
+    BeingAdopted,
+}
+
+impl Client {
+    /// Finds out what CloudFormation has under the name of a stack.
+    ///
+    /// # Errors
+    /// Fails if CloudFormation refuses to tell.
+    pub async fn in_cloudformation(&self, key: &RecordKey) -> Result<InCloudFormation> {
+        self.released(&key.region, key.stack.as_str()).content().await
+    }
+}
+
+impl<'c> ReleasedStack<'c> {
+    async fn content(&self) -> Result<InCloudFormation> {
+        if self.wait_until_idle().await?.is_none_or(|found| super::status(&found) == "REVIEW_IN_PROGRESS") {
+            return Ok(InCloudFormation::Nothing);
+        }
+        Ok(match self.template().await? {
+            Some(template) if is_proxy(&template) => InCloudFormation::Nothing,
+            Some(template) if is_being_adopted(&template) => InCloudFormation::BeingAdopted,
+            _ => InCloudFormation::Deployed,
+        })
+    }
+
+    pub(super) async fn is_being_adopted(&self) -> Result<bool> {
+        Ok(self.content().await? == InCloudFormation::BeingAdopted)
+    }
+
+    /// Returns the stack and its nested stacks with their paths, parents first.
+    async fn tree(&self) -> Result<Vec<(String, ReleasedStack<'c>)>> {
+        let mut tree = vec![(String::new(), self.client.released(&self.region, &self.name))];
+        let mut visited = 0;
+        while let Some((path, parent)) = tree.get(visited) {
+            let listed =
+                parent.api.list_stack_resources().stack_name(&parent.name).into_paginator().items().send();
+            let listed: Vec<_> = listed
+                .try_collect()
+                .await
+                .map_err(|error| Error::of_sdk(&error, &format!("list the resources of {parent}")))?;
+            let nested = listed.iter().filter(|it| it.resource_type() == Some(NESTED)).filter_map(|it| {
+                let name = it.physical_resource_id()?.split('/').nth(1)?;
+                Some((id(path, it.logical_resource_id()?), self.client.released(&self.region, name)))
+            });
+            let nested: Vec<_> = nested.collect();
+            tree.extend(nested);
+            visited += 1;
+        }
+        Ok(tree)
+    }
+
+    /// Refuses to undo an adoption after which cdkd has changed the stack. CloudFormation would not know of these changes.
+    pub(super) async fn check_undoing(
+        &self,
+        root: &RecordKey,
+        records: &BTreeMap<String, Record>,
+    ) -> Result<()> {
+        if !records.get("").is_some_and(Record::was_deployed) {
+            return Ok(());
+        }
+        let refusal = || {
+            refused(format!("cdkd has deployed {root} since its adoption was interrupted")).hint(format!(
+                "finish the adoption with `cdkdctl adopt {} --region {}`, and run this command again",
+                root.stack, root.region
+            ))
+        };
+        let revision = self.client.revision_of(root, records).await?.map_err(|_| refusal())?;
+        check_releasable(root, records, &revision).map_err(|_| refusal())?;
+        for (path, stack) in self.tree().await? {
+            let adopted = unpinned(&stack.template().await?.unwrap_or_default());
+            if revision
+                .templates
+                .get(&path)
+                .is_some_and(|deployed| properties(deployed) != properties(&adopted))
+            {
+                return Err(refusal());
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the stack and its nested stacks back what they had. The root comes last, so a later try finds what is left to do.
+    pub(super) async fn undo_adoption(&self) -> Result<()> {
+        for (_, stack) in self.tree().await?.iter().rev() {
+            let Some(found) = stack.wait_until_idle().await? else { continue };
+            if let Some(template) = stack.template().await?.filter(is_being_adopted) {
+                stack.restore(&found, &template).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn restore(&self, found: &Stack, adopting: &Value) -> Result<()> {
+        let StackProtection { policy, termination_protection } = StackProtection::of_template(adopting);
+        if termination_protection {
+            self.protect().await?;
+        }
+        let template = self.harmless_template(found, adopting).await?;
+        let (body, url) = self.body(&template).await?;
+        let update =
+            self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
+        let update =
+            update.set_parameters(Some(previous_parameters(found, &template))).set_tags(found.tags.clone());
+        // A stack cannot lose its policy, so one that had none gets one that allows everything.
+        let update = update.stack_policy_body(if policy.is_empty() { ALLOW_ALL } else { &policy });
+        let sent =
+            update.stack_policy_during_update_body(ONLY_MODIFY).set_capabilities(Some(capabilities())).send();
+        sent.await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
+        if self.is_being_adopted().await? {
+            let message =
+                format!("CloudFormation could not give {self} its template back: {}", self.reasons().await);
+            return Err(refused(message).hint("resolve this, and run the same command again"));
+        }
+        Ok(())
+    }
+
+    /// Returns the original template. Parameters of Parameter Store are pinned if a resource would change otherwise.
+    async fn harmless_template(&self, found: &Stack, adopting: &Value) -> Result<Value> {
+        let with_pins = original(adopting);
+        let values = found.parameters().iter();
+        let values =
+            values.filter_map(|it| Some((it.parameter_key.clone()?, it.resolved_value.clone()?))).collect();
+        let mut changed = Vec::new();
+        for template in [with_pins.clone(), pinned(&with_pins, &values)] {
+            let (change_set, parameters) = (change_set_name(), previous_parameters(found, &template));
+            let previewed = self.change_set(&change_set, &template, parameters, found.tags.clone()).await?;
+            self.discard(&change_set).await?;
+            changed = previewed
+                .into_iter()
+                .filter(|change| changes_resource(change, &template))
+                .filter_map(|it| it.logical_resource_id)
+                .collect();
+            if changed.is_empty() {
+                return Ok(template);
+            }
+        }
+        let message = format!(
+            "CloudFormation would change resources of {self} with its earlier template: {}",
+            changed.join(", ")
+        );
+        Err(refused(message).hint("finish the adoption with `cdkdctl adopt`, and run this command again"))
+    }
+}
+
+/// Returns the properties of the resources of a template, by their logical ids.
+fn properties(template: &Value) -> Map<String, Value> {
+    let resources = template["Resources"].as_object().into_iter().flatten();
+    resources.map(|(logical_id, resource)| (logical_id.clone(), resource["Properties"].clone())).collect()
+}
+
+fn changes_resource(change: &ResourceChange, template: &Value) -> bool {
+    let changes_property = |detail: &ResourceChangeDetail| {
+        let Some(target) = detail.target() else { return false };
+        let is_same = target.before_value().is_some() && target.before_value() == target.after_value();
+        target.attribute() == Some(&ResourceAttribute::Properties)
+            && detail.evaluation() == Some(&EvaluationType::Static)
+            && !is_same
+            && !detail.causing_entity().is_some_and(|cause| is_harmless(template, cause))
+    };
+    change.action() != Some(&ChangeAction::Modify) || change.details().iter().any(changes_property)
+}

@@ -1,0 +1,229 @@
+//! Resources that remain in an adopted stack of CloudFormation, because they could never return to one.
+//!
+//! That stack is a [proxy stack](super::proxy) with more resources. Their properties are literal values, and cdkd changes or removes
+//! one of them at a time. They are retained until then, so whoever deletes the stack deletes none of them.
+
+use serde_json::{Map, Value, json};
+
+use super::extract::digest;
+use crate::error::{Code, Error, Result};
+use crate::state::ResourceState;
+use crate::value::MASK;
+
+/// The metadata of a resource that says to which remaining one it belongs, and which call has written it last.
+const MARK: &str = "cdkd:remains";
+/// How the names of the outputs with attributes begin.
+const OUTPUTS: &str = "CdkdRemains";
+
+/// Where a resource remains. Its text stands where other resources have the name of their single-resource stack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{stack}#{logical_id}")]
+pub struct Address<'a> {
+    /// The name of the stack in CloudFormation.
+    pub stack: &'a str,
+    pub logical_id: &'a str,
+}
+
+impl<'a> Address<'a> {
+    pub fn parse(text: &'a str) -> Option<Self> {
+        text.split_once('#').map(|(stack, logical_id)| Self { stack, logical_id })
+    }
+
+    pub fn of(state: &'a ResourceState) -> Option<Self> {
+        Self::parse(state.stack()?)
+    }
+
+    /// Returns those outputs of the stack that are about the resource, under the names that a single-resource stack would give them.
+    pub fn own_outputs(self, outputs: &Map<String, Value>) -> Map<String, Value> {
+        let prefix = prefix_of_outputs(self.logical_id);
+        let own =
+            |(name, value): (&String, &Value)| Some((name.strip_prefix(&prefix)?.to_owned(), value.clone()));
+        outputs.iter().filter_map(own).collect()
+    }
+}
+
+fn prefix_of_outputs(logical_id: &str) -> String {
+    format!("{OUTPUTS}{}", digest(&json!(logical_id)))
+}
+
+/// Whether a resource of a template is a remaining one, or belongs to one.
+pub(super) fn is_remaining(resource: &Value) -> bool {
+    resource["Metadata"][MARK].is_object()
+}
+
+/// The remaining resources of a stack, with their outputs.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Remains {
+    resources: Map<String, Value>,
+    outputs: Map<String, Value>,
+}
+
+impl Remains {
+    pub fn of_template(template: &Value) -> Self {
+        let section = |name: &str| template[name].as_object().cloned().unwrap_or_default();
+        let mut remains = Self { resources: section("Resources"), outputs: section("Outputs") };
+        remains.resources.retain(|_, resource| is_remaining(resource));
+        remains.outputs.retain(|name, _| name.starts_with(OUTPUTS));
+        remains
+    }
+
+    /// Returns what remains of a stack at the end of its adoption. `template` is the one that was deployed, and `states` are those
+    /// on record. What refers to anything gets the value on record, so CloudFormation finds nothing to change.
+    ///
+    /// # Errors
+    /// Returns `CannotAdopt` if such a value is a secret that the record does not have.
+    pub fn of_adoption<'s>(
+        stack: &str,
+        template: &Value,
+        states: impl Iterator<Item = &'s ResourceState>,
+    ) -> Result<Self> {
+        let mut remains = Self::default();
+        for state in states {
+            let Some(Address { logical_id, .. }) = Address::of(state).filter(|it| it.stack == stack) else {
+                continue;
+            };
+            let mut properties = Map::new();
+            let written = template["Resources"][logical_id]["Properties"].as_object();
+            for (name, expression) in written.into_iter().flatten() {
+                let value =
+                    if is_literal(expression) { Some(expression) } else { state.properties().get(name) };
+                let Some(value) = value else { continue };
+                if value != expression && value.to_string().contains(MASK) {
+                    return Err(needs_secret(logical_id, name));
+                }
+                properties.insert(name.clone(), value.clone());
+            }
+            let mut resource = json!({ "Type": state.resource_type(), "Properties": properties });
+            if let Some(policy) = state.update_replace_policy() {
+                resource["UpdateReplacePolicy"] = json!(policy);
+            }
+            remains.insert(logical_id, &json!({ "Resources": { logical_id: resource } }), "");
+        }
+        Ok(remains)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.resources.is_empty()
+    }
+
+    pub fn has(&self, logical_id: &str) -> bool {
+        self.resources.contains_key(logical_id)
+    }
+
+    /// Returns the template of a proxy stack with these resources.
+    pub fn add_to(&self, mut template: Value) -> Value {
+        for (section, content) in [("Resources", &self.resources), ("Outputs", &self.outputs)] {
+            for (name, value) in content {
+                template[section][name] = value.clone();
+            }
+        }
+        template
+    }
+
+    /// Replaces a resource by the content of the template that its single-resource stack would have. `call` names the update.
+    pub fn insert(&mut self, logical_id: &str, template: &Value, call: &str) {
+        self.remove(logical_id);
+        for (name, resource) in template["Resources"].as_object().into_iter().flatten() {
+            let mut resource = resource.clone();
+            resource["Metadata"] = json!({ MARK: { "of": logical_id, "call": call } });
+            if name == logical_id {
+                resource["DeletionPolicy"] = json!("Retain");
+            }
+            self.resources.insert(name.clone(), resource);
+        }
+        for (name, output) in template["Outputs"].as_object().into_iter().flatten() {
+            self.outputs.insert(format!("{}{name}", prefix_of_outputs(logical_id)), output.clone());
+        }
+    }
+
+    /// Whether this update has written a resource last. CloudFormation returns to the earlier template if an update fails.
+    pub fn is_written_by(&self, logical_id: &str, call: &str) -> bool {
+        self.resources.get(logical_id).is_some_and(|resource| resource["Metadata"][MARK]["call"] == call)
+    }
+
+    /// Makes the next change that takes a resource out of the stack. CloudFormation obeys the `DeletionPolicy` of the template
+    /// before the one without the resource, so there may be two.
+    pub fn take_out(&mut self, logical_id: &str, deletion_policy: &str) {
+        match self.resources.get_mut(logical_id) {
+            Some(resource) if resource["DeletionPolicy"] != deletion_policy => {
+                resource["DeletionPolicy"] = json!(deletion_policy);
+                // CloudFormation may ignore an update that changes only a policy.
+                resource["Metadata"][MARK]["call"] = json!(deletion_policy);
+            }
+            _ => self.remove(logical_id),
+        }
+    }
+
+    fn remove(&mut self, logical_id: &str) {
+        let prefix = prefix_of_outputs(logical_id);
+        self.resources.retain(|_, resource| resource["Metadata"][MARK]["of"] != logical_id);
+        self.outputs.retain(|name, _| !name.starts_with(&prefix));
+    }
+}
+
+fn is_literal(expression: &Value) -> bool {
+    match expression {
+        Value::Array(items) => items.iter().all(is_literal),
+        Value::Object(members) => members
+            .iter()
+            .all(|(name, member)| name != "Ref" && !name.starts_with("Fn::") && is_literal(member)),
+        _ => true,
+    }
+}
+
+/// Returns the error for a remaining resource that uses a secret of another resource, which leaves the stack.
+pub fn needs_secret(logical_id: &str, property: &str) -> Error {
+    let message = format!(
+        "`{logical_id}` has to remain with CloudFormation, but gets a secret for `{property}` from a resource that leaves"
+    );
+    Error::new(Code::CannotAdopt, message)
+        .hint("pass the secret through Secrets Manager, with a dynamic reference, and deploy that with `cdk deploy` first")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::proxy::{Proxy, is_proxy};
+
+    fn cluster(properties: Value) -> Result<Remains> {
+        let written =
+            json!({ "Port": "27017", "Subnets": { "Ref": "Subnets" }, "Key": { "Ref": "AWS::NoValue" } });
+        let template = json!({ "Resources": { "Db": { "DependsOn": "Subnets", "Properties": written } } });
+        let mut state = ResourceState::new("AWS::DocDB::DBCluster", "db-1");
+        state.set_properties(properties);
+        let elsewhere = state.clone();
+        state.set_stack("Shop#Db");
+        Remains::of_adoption("Shop", &template, [&state, &elsewhere].into_iter())
+    }
+
+    #[test]
+    fn a_remaining_resource_keeps_its_literals_and_refers_to_nothing() {
+        let remains = cluster(json!({ "Port": 27017, "Subnets": "group-1", "Tags": [] })).unwrap();
+        let template = remains.add_to(Proxy::default().template("cdkd"));
+        let resource = &template["Resources"]["Db"];
+        assert_eq!(resource["Properties"], json!({ "Port": "27017", "Subnets": "group-1" }));
+        assert_eq!((&resource["DeletionPolicy"], &resource["DependsOn"]), (&json!("Retain"), &Value::Null));
+        assert!(is_proxy(&template) && Proxy::of_template(&template).is_empty());
+        assert_eq!(Remains::of_template(&template), remains);
+        assert_eq!(cluster(json!({ "Subnets": MASK })).unwrap_err().code(), Code::CannotAdopt);
+    }
+
+    #[test]
+    fn a_resource_is_deleted_in_two_updates_and_retained_in_one() {
+        let mut remains = cluster(json!({})).unwrap();
+        let own =
+            json!({ "Resources": { "Db": {}, "DbSecret": {} }, "Outputs": { "Port": { "Value": {} } } });
+        remains.insert("Db", &own, "call-1");
+        assert!(remains.is_written_by("Db", "call-1"));
+        let outputs = Address::parse("Shop#Db").unwrap().own_outputs(&remains.outputs);
+        assert_eq!(Vec::from_iter(outputs.keys()), ["Port"]);
+
+        let mut retaining = remains.clone();
+        retaining.take_out("Db", "Retain");
+        assert_eq!(retaining, Remains::default());
+        remains.take_out("Db", "Delete");
+        assert_eq!(remains.resources["Db"]["DeletionPolicy"], "Delete");
+        remains.take_out("Db", "Delete");
+        assert_eq!(remains, Remains::default());
+    }
+}

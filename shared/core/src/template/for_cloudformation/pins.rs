@@ -1,0 +1,108 @@
+//! Keeps the deployed values of parameters that come from Parameter Store, such as the latest image.
+//!
+//! CloudFormation reads them again in each update, and would change or replace resources (AWS CloudFormation User Guide, "Specify
+//! existing resources at runtime with CloudFormation-supplied parameter types"). A *pin* is another parameter with the deployed value
+//! as its default, to which the template refers instead. The first parameter stays declared, so the next `cdk deploy` finds its name.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+const PREFIX: &str = "CdkdPinned";
+
+/// Whether a parameter is a pin.
+pub fn is_pin(name: &str) -> bool {
+    name.starts_with(PREFIX)
+}
+
+/// Whether a change set lists a property only because it refers to a pin, or to another resource. That resource is listed too if it
+/// really changes. `cause` is the name of a parameter, or a logical id with or without an attribute.
+pub fn is_harmless(template: &Value, cause: &str) -> bool {
+    is_pin(cause) || cause.split('.').next().is_some_and(|id| template["Resources"].get(id).is_some())
+}
+
+/// Returns the value to which a parameter is pinned.
+pub fn value<'t>(template: &'t Value, parameter: &str) -> Option<&'t str> {
+    template["Parameters"][format!("{PREFIX}{parameter}")]["Default"].as_str()
+}
+
+/// Returns a template in which these parameters have these values. Earlier pins stay as they are.
+pub fn pinned(template: &Value, values: &BTreeMap<String, String>) -> Value {
+    let mut pinned = template.clone();
+    for (name, deployed) in values.iter().filter(|(name, _)| value(template, name).is_none()) {
+        let is_list = template["Parameters"][name]["Type"].as_str().is_some_and(|it| it.contains("List"));
+        let kind = if is_list { "CommaDelimitedList" } else { "String" };
+        let pin = format!("{PREFIX}{name}");
+        pinned["Parameters"][&pin] = json!({ "Type": kind, "Default": deployed });
+        redirect(&mut pinned, name, &pin);
+    }
+    pinned
+}
+
+/// Returns a template without its pins.
+pub fn unpinned(template: &Value) -> Value {
+    let mut unpinned = template.clone();
+    for pin in template["Parameters"].as_object().into_iter().flat_map(Map::keys) {
+        let Some(name) = pin.strip_prefix(PREFIX) else { continue };
+        redirect(&mut unpinned, pin, name);
+        if let Some(parameters) = unpinned["Parameters"].as_object_mut() {
+            parameters.shift_remove(pin);
+        }
+    }
+    unpinned
+}
+
+/// Lets all that decides about resources refer to another parameter.
+fn redirect(template: &mut Value, from: &str, to: &str) {
+    for section in ["Conditions", "Resources", "Outputs"] {
+        if let Some(section) = template.get_mut(section) {
+            rename(section, from, to);
+        }
+    }
+}
+
+fn rename(value: &mut Value, from: &str, to: &str) {
+    if value["Ref"] == from {
+        value["Ref"] = json!(to);
+    }
+    let is_shadowed = value["Fn::Sub"][1].get(from).is_some();
+    let text = match value.get_mut("Fn::Sub").filter(|_| !is_shadowed) {
+        Some(Value::Array(arguments)) => arguments.first_mut(),
+        text => text,
+    };
+    if let Some(Value::String(text)) = text {
+        *text = text.replace(&format!("${{{from}}}"), &format!("${{{to}}}"));
+    }
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| rename(item, from, to)),
+        Value::Object(members) => members.values_mut().for_each(|member| rename(member, from, to)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pinned_parameter_keeps_its_first_value_until_the_pin_is_removed() {
+        let template = json!({
+            "Parameters": { "Image": { "Type": "AWS::SSM::Parameter::Value<String>" } },
+            "Resources": { "Box": { "Properties": {
+                "ImageId": { "Ref": "Image" },
+                "Note": { "Fn::Sub": "${Image} ${Images}" },
+                "Own": { "Fn::Sub": ["${Image}", { "Image": "other" }] },
+            } } },
+        });
+        let values = |value: &str| BTreeMap::from([("Image".to_owned(), value.to_owned())]);
+        let first = pinned(&template, &values("ami-1"));
+        let expected = json!({
+            "ImageId": { "Ref": "CdkdPinnedImage" },
+            "Note": { "Fn::Sub": "${CdkdPinnedImage} ${Images}" },
+            "Own": { "Fn::Sub": ["${Image}", { "Image": "other" }] },
+        });
+        assert_eq!(first["Resources"]["Box"]["Properties"], expected);
+        assert_eq!(value(&pinned(&first, &values("ami-2")), "Image"), Some("ami-1"));
+        assert_eq!(unpinned(&first), template);
+    }
+}

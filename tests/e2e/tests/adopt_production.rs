@@ -1,0 +1,295 @@
+//! Adoptions of what apps in production have: custom resources, private types, resources that are gone, and runs that fail.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{App, Stack, World, says, setting, world};
+use cdkd_fault_proxy::Rule;
+use cdkd_test_support::{Json, Query};
+use serde_json::{Map, Value, json};
+
+use crate::adopt::{adopt, deploy_with_cloudformation, settled, status};
+use crate::command::folder;
+use crate::release::release;
+
+/// Creates a stack with CloudFormation.
+fn create(world: &World, name: &str, template: &Value) {
+    let app = App::from(Stack::new(name, template));
+    deploy_with_cloudformation(world.aws.api(), &app, &[(name, &format!("{name}.template.json"))]);
+}
+
+fn ask(world: &World, action: &str, stack: &str, field: &str) -> String {
+    let response = world.aws.api().query(Query::CloudFormation, action, &[("StackName", stack)]).unwrap();
+    response.get(field).unwrap_or_default().to_owned()
+}
+
+fn template_of(world: &World, stack: &str) -> Value {
+    ask(world, "GetTemplate", stack, "TemplateBody").parse().unwrap()
+}
+
+fn id_in_cloudformation(world: &World, stack: &str, logical_id: &str) -> String {
+    let request = [("StackName", stack), ("LogicalResourceId", logical_id)];
+    let found = world.aws.api().query(Query::CloudFormation, "DescribeStackResource", &request).unwrap();
+    found.get("StackResourceDetail/PhysicalResourceId").unwrap().to_owned()
+}
+
+/// Returns the value that Parameter Store has for a resource.
+fn value(world: &World, stack: &str, logical_id: &str) -> Value {
+    let request = json!({ "Name": world.physical_id(stack, logical_id) });
+    world.aws.api().json(Json::Ssm, "GetParameter", &request).unwrap()["Parameter"]["Value"].take()
+}
+
+fn attribute(logical_id: &str, name: &str) -> Value {
+    json!({ "Fn::GetAtt": [logical_id, name] })
+}
+
+fn dry_run(world: &World, stacks: &[&str]) -> cdkd_e2e::Run {
+    world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": stacks, "options": { "dryRun": true } }))
+}
+
+/// Returns a custom resource `Lookup` with its handler. Each call of that returns other values.
+fn lookup() -> Value {
+    let code = "import cfnresponse, uuid\ndef handler(event, context):\n    call = uuid.uuid4().hex\n    \
+                data = {'Host': 'host-' + call, 'Zones': ['a', call], 'AdminPassword': 'hunter-' + call}\n    \
+                cfnresponse.send(event, context, 'SUCCESS', data, 'lookup')\n";
+    let trust = json!({ "Version": "2012-10-17", "Statement": [
+        { "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" },
+    ] });
+    json!({
+        "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } },
+        "Handler": { "Type": "AWS::Lambda::Function", "Properties": {
+            "Code": { "ZipFile": code }, "Handler": "index.handler", "Runtime": "python3.13", "Timeout": 60,
+            "Role": attribute("Role", "Arn"),
+        } },
+        "Lookup": { "Type": "Custom::Lookup", "Properties": { "ServiceToken": attribute("Handler", "Arn") } },
+    })
+}
+
+#[test]
+fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they_are_secret() {
+    let (world, name) = (world(), "AdoptCustom");
+    let mut resources = lookup();
+    resources["Host"] = setting(&attribute("Lookup", "Host"));
+    resources["Zones"] = setting(&json!({ "Fn::Join": ["+", attribute("Lookup", "Zones")] }));
+    resources["Login"] = setting(&attribute("Lookup", "AdminPassword"));
+    resources["Unused"] = setting(&json!({ "Fn::If": ["Never", attribute("Lookup", "Absent"), "none"] }));
+    // The template has room for two more outputs.
+    let outputs: Map<_, _> = (0..198).map(|number| (format!("O{number}"), json!({ "Value": "x" }))).collect();
+    let conditions = json!({ "Never": { "Fn::Equals": ["a", "b"] } });
+    let mut template = json!({ "Conditions": conditions, "Resources": resources, "Outputs": outputs });
+    create(&world, name, &template);
+
+    assert!(dry_run(&world, &[name]).says("`AdminPassword` of `AdoptCustom.Lookup` stays unknown"));
+    let run = adopt(&world, &[name]);
+    assert_eq!(run.word(), "deployed", "{}", run.outcome);
+    assert_eq!(status(world.aws.api(), name), None);
+    let host = value(&world, name, "Host");
+    assert_eq!(world.row(name, "Host")["properties"]["Value"], host);
+    assert_eq!(world.row(name, "Zones")["properties"]["Value"], value(&world, name, "Zones"));
+    assert_eq!(world.find(value(&world, name, "Login").as_str().unwrap()), Vec::<String>::new());
+    assert_eq!(world.deploy(Stack::new(name, &template)).word(), "unchanged");
+
+    template["Resources"]["Copy"] = setting(&attribute("Lookup", "Host"));
+    world.deploy(Stack::new(name, &template));
+    assert_eq!(value(&world, name, "Copy"), host, "the handler has not run");
+    template["Resources"]["Second"] = setting(&attribute("Lookup", "AdminPassword"));
+    let refused = world.try_deploy(Stack::new(name, &template)).refused("IntrinsicResolutionRefusalError");
+    assert!(refused["hint"].as_str().unwrap().contains("makes the handler run"), "{refused}");
+    world.destroy(name);
+}
+
+#[test]
+fn attributes_in_nested_stacks_are_learned_too() {
+    let (world, name) = (world(), "AdoptDeep");
+    let child =
+        json!({ "Resources": lookup(), "Outputs": { "Host": { "Value": attribute("Lookup", "Host") } } });
+    let bucket = world.aws.uploads_bucket();
+    world.aws.api().put_object(bucket, "deep.json", child.to_string().as_bytes()).unwrap();
+    let url = format!("https://s3.us-east-1.amazonaws.com/{bucket}/deep.json");
+    let resources = json!({
+        "Child": { "Type": "AWS::CloudFormation::Stack", "Properties": { "TemplateURL": url } },
+        "Host": setting(&attribute("Child", "Outputs.Host")),
+    });
+    create(&world, name, &json!({ "Resources": resources }));
+    let run = adopt(&world, &[name]);
+    assert_eq!(run.word(), "deployed", "{}", run.outcome);
+    assert_eq!(world.row(name, "Host")["properties"]["Value"], value(&world, name, "Host"));
+}
+
+fn checks(targets: &[(&str, &str)]) -> Value {
+    let mut resources = json!({ "Jobs": { "Type": "AWS::SQS::Queue" } });
+    for (logical_id, target) in targets {
+        let target = json!({ "Fn::Sub": format!("${{Jobs.QueueName}}/{target}") });
+        resources[*logical_id] =
+            json!({ "Type": "Acme::Monitoring::Check", "Properties": { "Target": target } });
+        resources[format!("{logical_id}Report")] = setting(&attribute(logical_id, "ReportUrl"));
+    }
+    json!({ "Resources": resources })
+}
+
+#[test]
+fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() {
+    let (world, name) = (world(), "AdoptPrivate");
+    create(&world, name, &checks(&[("A", "1"), ("B", "1"), ("C", "1")]));
+    let first = id_in_cloudformation(&world, name, "A");
+    let run = adopt(&world, &[name]);
+    assert_eq!(run.word(), "deployed", "{}", run.outcome);
+    let remaining = template_of(&world, name)["Resources"].take();
+    assert_eq!(remaining.as_object().unwrap().keys().collect::<Vec<_>>(), ["CdkdProxy", "A", "B", "C"]);
+    let deploy = |targets: &[(&str, &str)]| world.deploy(Stack::new(name, &checks(targets)));
+    assert_eq!(deploy(&[("A", "1"), ("B", "1"), ("C", "1")]).word(), "unchanged");
+
+    deploy(&[("A", "2"), ("B", "2")]);
+    let resources = template_of(&world, name)["Resources"].take();
+    for logical_id in ["A", "B"] {
+        assert!(
+            resources[logical_id]["Properties"]["Target"].as_str().unwrap().ends_with("/2"),
+            "{resources}"
+        );
+    }
+    assert!(resources["C"].is_null(), "{resources}");
+    assert_eq!(
+        (id_in_cloudformation(&world, name, "A"), world.physical_id(name, "A")),
+        (first.clone(), first.clone())
+    );
+    assert_eq!(value(&world, name, "AReport"), format!("https://checks.example.com/{first}"));
+
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(succeeded, "{said}");
+    assert_eq!(template_of(&world, name), checks(&[("A", "2"), ("B", "2")]));
+    assert_eq!(id_in_cloudformation(&world, name, "A"), first);
+    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    world.destroy(name);
+    assert_eq!((settled(world.aws.api(), name), world.queues(name)), (None, 0));
+}
+
+#[test]
+fn a_resource_that_was_deleted_by_hand_is_named_and_created_by_the_next_deploy() {
+    let (world, name) = (world(), "AdoptGone");
+    let resources =
+        json!({ "Jobs": { "Type": "AWS::SQS::Queue" }, "Place": setting(&attribute("Jobs", "Arn")) });
+    create(&world, name, &json!({ "Resources": resources }));
+    let url = id_in_cloudformation(&world, name, "Jobs");
+    world.aws.api().json(Json::Sqs, "DeleteQueue", &json!({ "QueueUrl": url })).unwrap();
+    assert!(dry_run(&world, &[name]).says("`AdoptGone.Jobs` (AWS::SQS::Queue) does not exist any more"));
+    let run = adopt(&world, &[name]);
+    assert!(run.word() == "deployed" && run.says("the next deploy creates it"), "{}", run.outcome);
+    assert_eq!(world.queues(name), 0);
+    world.deploy(Stack::with(name, &resources));
+    let queue = world.aws.api().queue(&world.physical_id(name, "Jobs")).unwrap().unwrap();
+    assert_eq!(value(&world, name, "Place"), queue["QueueArn"]);
+    world.destroy(name);
+}
+
+#[test]
+fn a_dry_run_lists_every_obstacle_and_an_unreadable_resource_freezes_nothing() {
+    let world = world();
+    let queue = json!({ "Jobs": { "Type": "AWS::SQS::Queue" } });
+    create(&world, "AdoptBlind", &json!({ "Resources": queue }));
+    let token = json!({ "Token": { "Type": "String", "NoEcho": true, "Default": "" } });
+    create(&world, "AdoptMasked", &json!({ "Parameters": token, "Resources": queue }));
+    let reads = Rule::on("cloudcontrol", "GetResource").body("AdoptBlind-Jobs").answer(
+        403,
+        "AccessDeniedException",
+        "no reads",
+    );
+    let _denied = world.rule(reads);
+    let refused = dry_run(&world, &["AdoptAbsent", "AdoptMasked", "AdoptBlind"]).refused("CannotAdopt");
+    says(
+        &refused,
+        &["3 obstacles", "no stack `AdoptAbsent`", "`Token`", "`Jobs` (AWS::SQS::Queue) cannot be read"],
+    );
+    says(&adopt(&world, &["AdoptBlind"]).refused("CannotAdopt"), &["no reads"]);
+    assert_eq!(status(world.aws.api(), "AdoptBlind").unwrap(), "CREATE_COMPLETE");
+    assert_eq!(ask(&world, "GetStackPolicy", "AdoptBlind", "StackPolicyBody"), "");
+}
+
+#[test]
+fn an_unfinished_adoption_is_undone_by_a_release() {
+    let world = world();
+    let api = world.aws.api();
+    let template = json!({ "Resources": { "Jobs": { "Type": "AWS::SQS::Queue" } } });
+    let policy = json!({ "Statement": [{ "Effect": "Deny", "Action": "Update:*", "Principal": "*", "Resource": "*" }] });
+    // The first run fails before cdkd has anything on record, and the second afterwards.
+    for (name, action) in [("AdoptUndoEarly", "SetStackPolicy"), ("AdoptUndoLate", "DeleteStack")] {
+        let (sibling, policy) = (format!("{name}Sibling"), policy.to_string());
+        create(&world, name, &template);
+        create(&world, &sibling, &template);
+        api.query(
+            Query::CloudFormation,
+            "SetStackPolicy",
+            &[("StackName", name), ("StackPolicyBody", &policy)],
+        )
+        .unwrap();
+        let protection = [("StackName", name), ("EnableTerminationProtection", "true")];
+        api.query(Query::CloudFormation, "UpdateTerminationProtection", &protection).unwrap();
+        let url = id_in_cloudformation(&world, name, "Jobs");
+
+        let refusal = world.rule(Rule::on("cloudformation", action).answer(403, "AccessDenied", "not now"));
+        let failure = adopt(&world, &[name, &sibling]).refused("AccessDenied");
+        drop(refusal);
+        let command = format!("`cdkdctl release {name} {sibling} --region us-east-1`");
+        assert!(failure["hint"].as_str().unwrap().contains(&command), "{failure}");
+        for stack in [&sibling, name] {
+            let (succeeded, said) = release(&world, &[stack, "--yes"]);
+            assert!(succeeded && said.contains("the adoption is undone"), "{said}");
+            assert_eq!(template_of(&world, stack), template);
+            world.check_not_on_record(stack);
+        }
+        assert_eq!(ask(&world, "GetStackPolicy", name, "StackPolicyBody"), policy);
+        assert!(ask(&world, "GetStackPolicy", &sibling, "StackPolicyBody").contains("Allow"));
+        assert_eq!(ask(&world, "DescribeStacks", name, "Stacks/member/EnableTerminationProtection"), "true");
+        assert!(world.queue_lives(&url));
+        assert_eq!(adopt(&world, &[name, &sibling]).word(), "deployed");
+    }
+}
+
+#[test]
+fn an_adoption_is_not_undone_after_cdkd_has_changed_the_stack() {
+    let (world, name) = (world(), "AdoptUndoChanged");
+    let stack = |text: &str| Stack::with(name, &json!({ "P": setting(&json!(text)) }));
+    create(&world, name, &json!({ "Resources": { "P": setting(&json!("1")) } }));
+    let refusal =
+        world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
+    adopt(&world, &[name]).refused("AccessDenied");
+    drop(refusal);
+    world.deploy(stack("2"));
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(!succeeded && said.contains("finish the adoption"), "{said}");
+    assert_eq!(value(&world, name, "P"), "2");
+}
+
+#[test]
+fn in_the_folder_of_an_app_all_of_its_stacks_are_adopted_with_their_letters() {
+    let world = world();
+    let topic = json!({ "Type": "AWS::SNS::Topic", "Properties": { "TopicName": "adopt-orders", "DisplayName": "Aufträge" } });
+    let queue = json!({ "Jobs": { "Type": "AWS::SQS::Queue" } });
+    let app = App::from([
+        Stack::with("AdoptAllOne", &json!({ "Topic": topic })),
+        Stack::with("AdoptAllTwo", &queue),
+        Stack::with("AdoptAllNever", &queue),
+    ]);
+    let deployed =
+        [("AdoptAllOne", "AdoptAllOne.template.json"), ("AdoptAllTwo", "AdoptAllTwo.template.json")];
+    deploy_with_cloudformation(world.aws.api(), &app, &deployed);
+    let folder = folder(&world, "adopt-all", &app);
+    let cdkdctl = |arguments: &[&str]| {
+        let output =
+            world.aws.api().cdkdctl().unwrap().current_dir(&folder).args(arguments).output().unwrap();
+        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    let (_, said) = cdkdctl(&["diff", "AdoptAllOne"]);
+    assert!(
+        said.contains("adopt it: `cdkdctl adopt AdoptAllOne") && !said.contains("another name"),
+        "{said}"
+    );
+
+    let (succeeded, said) = cdkdctl(&["adopt", "*Two", "--yes"]);
+    assert!(succeeded, "{said}");
+    assert!(
+        status(world.aws.api(), "AdoptAllOne").is_some() && status(world.aws.api(), "AdoptAllTwo").is_none()
+    );
+    let (succeeded, said) = cdkdctl(&["adopt", "--yes"]);
+    assert!(succeeded && status(world.aws.api(), "AdoptAllOne").is_none(), "{said}");
+    let run = world.deploy_with(app, json!({ "stacks": ["AdoptAllOne", "AdoptAllTwo"] }));
+    assert_eq!(run.word(), "unchanged", "{}", run.outcome);
+}
