@@ -134,6 +134,9 @@ pub struct Adopt {
     /// Whether it needs an approval, which nobody gives.
     #[serde(skip_serializing_if = "is_default")]
     pub needs_approval: bool,
+    /// Whether it is undone if it is interrupted, before it is started again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_undone: bool,
     /// Whether a dry run comes first.
     #[serde(skip_serializing_if = "is_default")]
     pub is_planned: bool,

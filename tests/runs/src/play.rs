@@ -1,5 +1,6 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
+mod adoptions;
 mod moves;
 mod releases;
 
@@ -100,12 +101,16 @@ impl Player<'_> {
             self.apps.edit(&overlap.edits);
             beside = self.prepare(&overlap.action).await?.map(|intent| (overlap.after, intent));
         }
+        let of_cloudformation = self.settings_in_cloudformation();
         let (run, _) = self.run(intent.clone(), beside, &step.faults).await?;
         Box::pin(self.run_started()).await?;
         match step.action {
             Action::Plan(_) => self.save(&run),
             // The documentation says to start an interrupted adoption again.
-            Action::Adopt(_) if !run.has_succeeded() && !step.faults.is_empty() => {
+            Action::Adopt(Adopt { is_undone, .. }) if !run.has_succeeded() && !step.faults.is_empty() => {
+                if is_undone && step.beside.is_none() {
+                    Box::pin(self.undo_adoption(&intent, &of_cloudformation)).await?;
+                }
                 self.run(Intent { preview: None, ..intent }, None, &[]).await?;
             }
             Action::CollectGarbage => {

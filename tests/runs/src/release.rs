@@ -23,9 +23,13 @@ async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
     let client = Client::of(&http::config()).await?;
     let keys: Vec<_> =
         run.intent.stacks.iter().map(|it| RecordKey::new(parsed(&it.to_string()), parsed(REGION))).collect();
-    let (mut plans, mut has_consumers) = (Vec::new(), false);
+    let (mut plans, mut on_record, mut has_consumers) = (Vec::new(), Vec::new(), false);
     for key in &keys {
         plans.extend(client.plan_release(key).await?);
+        if client.record(key).await.is_err() {
+            continue;
+        }
+        on_record.push(&key.stack);
         for consumer in client.consumers(key).await?.0 {
             let root = RecordKey::parse(consumer.stack.split('~').next().unwrap_or_default(), REGION)?;
             let own = RecordKey::parse(&consumer.stack, REGION)?;
@@ -48,8 +52,11 @@ async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
         }
     }
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
-    run.intent.input = json!({ "stacks": run.intent.stacks, "region": REGION, "retainAll": true, "handOver": has_consumers });
-    run.failure = Run::execute(run.intent.clone()).await.failure;
+    run.intent.input =
+        json!({ "stacks": on_record, "region": REGION, "retainAll": true, "handOver": has_consumers });
+    if !on_record.is_empty() {
+        run.failure = Run::execute(run.intent.clone()).await.failure;
+    }
     if run.failure.is_none() {
         // Stacks import only from those before them.
         for key in &keys {

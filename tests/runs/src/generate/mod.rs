@@ -490,7 +490,8 @@ impl Generator {
     }
 
     fn adopt(&mut self, stacks: Vec<StackName>) -> Adopt {
-        Adopt { stacks, needs_approval: false, is_planned: self.has(Feature::Plans, 60) }
+        let is_undone = self.features.contains(&Feature::Release);
+        Adopt { stacks, needs_approval: false, is_undone, is_planned: self.has(Feature::Plans, 60) }
     }
 
     fn destroy(&mut self, stack: StackName) -> Destroy {

@@ -50,6 +50,13 @@ pub struct Stack {
     busy_until: i64,
 }
 
+impl Stack {
+    /// Whether its policy forbids updates.
+    pub fn is_frozen(&self) -> bool {
+        self.policy.as_ref().is_some_and(|policy| policy.contains("Deny"))
+    }
+}
+
 /// What a stack is to become.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
