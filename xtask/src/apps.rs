@@ -5,6 +5,9 @@
 //! deployed with whatever is there, because nobody calls them. Only the handlers of CDK's own custom resources have to run,
 //! and their code is added.
 
+mod adoption;
+mod stand_ins;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
@@ -23,6 +26,12 @@ pub struct Arguments {
     /// Cloud assemblies, or folders that contain some
     #[arg(default_value = "tests/apps", value_name = "FOLDER")]
     folders: Vec<PathBuf>,
+    /// Takes the templates in this folder from CloudFormation to cdkd, back, and to cdkd again, instead of deploying assemblies
+    #[arg(long, value_name = "FOLDER", conflicts_with = "folders")]
+    adopt: Option<PathBuf>,
+    /// Only plans the templates in this folder, without an emulator
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["folders", "adopt"])]
+    plan: Option<PathBuf>,
     /// How many applications are deployed at the same time, each on an emulator of its own
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     at_once: usize,
@@ -39,6 +48,12 @@ struct Row {
 
 /// Takes all applications through their life, and prints the table.
 pub fn run(arguments: &Arguments) -> Result<()> {
+    if let Some(folder) = &arguments.adopt {
+        return adoption::run(folder, arguments.at_once);
+    }
+    if let Some(folder) = &arguments.plan {
+        return adoption::plan(folder);
+    }
     let mut folders = Vec::new();
     for folder in &arguments.folders {
         find_assemblies(folder, 3, &mut folders)?;

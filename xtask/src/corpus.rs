@@ -42,7 +42,7 @@ fn require(holds: bool, path: &Path, otherwise: impl Display) -> Result<(), Stri
 }
 
 /// Finds the JSON files below a folder whose names have this ending.
-fn documents(folder: &Path, ending: &str, found: &mut Vec<(PathBuf, Value)>) {
+pub fn documents(folder: &Path, ending: &str, found: &mut Vec<(PathBuf, Value)>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
