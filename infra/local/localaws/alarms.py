@@ -1,4 +1,4 @@
-"""CloudWatch: a stack or Cloud Control can create an alarm on metric math, which ministack refuses. Nothing evaluates it.
+"""CloudWatch: an alarm on metric math can be created, which ministack refuses. Nothing evaluates it.
 
 Source: AWS CloudFormation Template Reference, ``AWS::CloudWatch::Alarm``.
 """

@@ -1,7 +1,7 @@
 """CloudFormation: resources of types for which there is no emulated service, and resources that a stack has retained.
 
-Like Cloud Control, CloudFormation only invents the attributes of such a resource. Cloud Control finds it while a stack has it, and
-after the stack has retained it.
+Like Cloud Control, CloudFormation only invents the attributes of such a resource. Cloud Control finds it while a
+stack has it, and after the stack has retained it.
 """
 
 from __future__ import annotations
@@ -73,9 +73,9 @@ def _add_handlers(template: Json) -> None:
     resources = template.get("Resources") if admin.settings.generic_types else None
     for resource in resources.values() if isinstance(resources, dict) else ():
         name = str(resource.get("Type")) if isinstance(resource, dict) else ""
-        if name not in _RESOURCE_HANDLERS and not name.startswith(_OWN):
-            if schema := schemas.load(name):
-                _RESOURCE_HANDLERS[name] = _handlers(schema)
+        is_lacking = name not in _RESOURCE_HANDLERS and not name.startswith((_OWN, "AWS::Serverless::"))
+        if is_lacking and (schema := schemas.load(name)):
+            _RESOURCE_HANDLERS[name] = _handlers(schema)
 
 
 def install() -> None:
@@ -101,10 +101,10 @@ def install() -> None:
 
     def keep_retained(stack_id: str, name: str, logical_id: str, type_name: str, status: str, *rest: Any,
                       **named: Any) -> None:
-        resource = _stacks.get(name, {}).get("_resources", {}).get(logical_id)
-        if status == "DELETE_SKIPPED" and resource and resource["PhysicalResourceId"] == named.get("physical_id"):
-            if record := cloudcontrol.record_of_resource(logical_id, resource):
-                cloudcontrol._save_record(record)
+        resource = _stacks.get(name, {}).get("_resources", {}).get(logical_id, {})
+        is_retained = status == "DELETE_SKIPPED" and resource.get("PhysicalResourceId", "") == named.get("physical_id")
+        if is_retained and resource and (record := cloudcontrol.record_of_resource(logical_id, resource)):
+            cloudcontrol._save_record(record)
         add_event(stack_id, name, logical_id, type_name, status, *rest, **named)
 
     for module in (changesets, engine, handlers, provisioners):

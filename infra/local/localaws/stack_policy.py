@@ -36,7 +36,8 @@ def _denial(stack: Json, action: str, logical_id: str, type_name: str) -> str | 
         and all(_covers(condition, "ResourceType", type_name) for condition in statement.get("Condition", {}).values())}
     if effects == {"Allow"}:
         return None
-    return f"Action denied by stack policy: Statement does not allow [{action}] for resource [LogicalResourceId/{logical_id}];"
+    return (f"Action denied by stack policy: Statement does not allow [{action}] "
+            f"for resource [LogicalResourceId/{logical_id}];")
 
 
 def _denial_of_template(stack: Json, template: Json) -> str | None:

@@ -122,3 +122,27 @@ class NestedStacks(Case):
         self.assertEqual(self.nest("parent", child, body, Tags=tags), "IMPORT_COMPLETE")
         nested = self.api.describe_stack_resource(StackName="parent", LogicalResourceId="Child")["StackResourceDetail"]
         self.assertEqual(nested["PhysicalResourceId"], child["StackId"])
+
+
+class Policies(Case):
+    def test_a_policy_denies_even_new_metadata_unless_the_update_overrides_it(self) -> None:
+        def policy(effect: str) -> str:
+            return json.dumps({"Statement": [{"Effect": effect, "Action": "Update:*", "Principal": "*", "Resource": "*"}]})
+
+        self.api.create_stack(StackName="frozen", TemplateBody=template(Topic={"Type": "AWS::SNS::Topic"}),
+                              StackPolicyBody=policy("Deny"))
+        self.settled("frozen")
+        marked = template(Topic={"Type": "AWS::SNS::Topic", "Metadata": {"a": 1}})
+        self.api.update_stack(StackName="frozen", TemplateBody=marked)
+        self.assertEqual(self.settled("frozen")["StackStatus"], "UPDATE_ROLLBACK_COMPLETE")
+        self.api.update_stack(StackName="frozen", TemplateBody=marked, StackPolicyDuringUpdateBody=policy("Allow"))
+        self.assertEqual(self.settled("frozen")["StackStatus"], "UPDATE_COMPLETE")
+
+    def test_a_protected_table_is_not_deleted_with_its_stack(self) -> None:
+        table = {"KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}], "BillingMode": "PAY_PER_REQUEST",
+                 "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}], "DeletionProtectionEnabled": True}
+        self.api.create_stack(StackName="guarded",
+                              TemplateBody=template(Table={"Type": "AWS::DynamoDB::Table", "Properties": table}))
+        self.settled("guarded")
+        self.api.delete_stack(StackName="guarded")
+        self.assertEqual(self.settled("guarded")["StackStatus"], "DELETE_FAILED")

@@ -46,16 +46,20 @@ fn dry_run(world: &World, stacks: &[&str]) -> cdkd_e2e::Run {
     world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": stacks, "options": { "dryRun": true } }))
 }
 
+fn role(service: &str) -> Value {
+    let principal = json!({ "Service": format!("{service}.amazonaws.com") });
+    let statement = json!({ "Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRole" });
+    let trust = json!({ "Version": "2012-10-17", "Statement": [statement] });
+    json!({ "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } })
+}
+
 /// Returns a custom resource `Lookup` with its handler. Each call of that returns other values.
 fn lookup() -> Value {
     let code = "import cfnresponse, uuid\ndef handler(event, context):\n    call = uuid.uuid4().hex\n    \
                 data = {'Host': 'host-' + call, 'Zones': ['a', call], 'AdminPassword': 'hunter-' + call}\n    \
                 cfnresponse.send(event, context, 'SUCCESS', data, 'lookup')\n";
-    let trust = json!({ "Version": "2012-10-17", "Statement": [
-        { "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" },
-    ] });
     json!({
-        "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } },
+        "Role": role("lambda"),
         "Handler": { "Type": "AWS::Lambda::Function", "Properties": {
             "Code": { "ZipFile": code }, "Handler": "index.handler", "Runtime": "python3.13", "Timeout": 60,
             "Role": attribute("Role", "Arn"),
@@ -160,6 +164,39 @@ fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() 
     assert_eq!(adopt(&world, &[name]).word(), "deployed");
     world.destroy(name);
     assert_eq!((settled(world.aws.api(), name), world.queues(name)), (None, 0));
+}
+
+#[test]
+fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
+    let (world, name) = (world(), "AdoptBuild");
+    let template = |description: &str| {
+        let project = json!({
+            "Description": description,
+            "ServiceRole": attribute("Role", "Arn"),
+            "Artifacts": { "Type": "NO_ARTIFACTS" },
+            "Source": { "Type": "NO_SOURCE", "BuildSpec": "version: 0.2" },
+            "Environment": { "Type": "LINUX_CONTAINER", "ComputeType": "BUILD_GENERAL1_SMALL", "Image": "any" },
+        });
+        json!({ "Resources": {
+            "Role": role("codebuild"),
+            "Project": { "Type": "AWS::CodeBuild::Project", "Properties": project },
+            "Place": setting(&attribute("Project", "Arn")),
+        } })
+    };
+    create(&world, name, &template("first"));
+    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    let request = json!({ "names": [world.physical_id(name, "Project")] });
+    let project =
+        || world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].take();
+    world.deploy(Stack::new(name, &template("second")));
+    assert_eq!(
+        (&project()["description"], &project()["arn"]),
+        (&json!("second"), &value(&world, name, "Place"))
+    );
+
+    let forgotten = world.run("cdkd-destroy", &json!({ "stacks": [name], "retain": ["Project"] }));
+    assert_eq!(forgotten.word(), "destroyed", "{}", forgotten.outcome);
+    assert_eq!((settled(world.aws.api(), name), &project()["description"]), (None, &json!("second")));
 }
 
 #[test]

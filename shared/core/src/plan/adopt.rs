@@ -128,13 +128,13 @@ pub fn adopt_existing(
             let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{logical_id}`"));
             return Some(near.into_iter().fold(error, Error::hint));
         };
-        let needs_stack =
-            step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
-        if needs_stack || !step.provisioner.has_schema() {
+        if !step.provisioner.has_schema() {
             let message = format!("a resource of the type {} cannot be taken over", step.type_name);
             return Some(Error::new(Code::CannotAdopt, message).hint(hint).place(&place));
         }
-        if !is_found(step, (account, &plan.key.region), physical_id) {
+        let needs_stack =
+            step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
+        if needs_stack || !is_found(step, (account, &plan.key.region), physical_id) {
             return Some(no_identifier(logical_id, &step.type_name, physical_id).hint(hint).place(&place));
         }
         take_over(step, physical_id);
