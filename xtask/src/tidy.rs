@@ -111,6 +111,7 @@ fn every_failure_under_the_lock_is_aborted() {
         "Plan",
         "Publish assets",
         "Check for changes",
+        "Survey resources",
         "Plan adoption",
         "Retain in CloudFormation",
         "Release",

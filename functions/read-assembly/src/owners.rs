@@ -58,7 +58,7 @@ pub(crate) async fn stacks_of_cloudformation(
         let name = &key.stack;
         let message = format!("CloudFormation has deployed {key}, so a deploy by cdkd would create all of its resources a second time");
         let hint = format!(
-            "{}; to leave the stack out, name the others and add `--exclusively`; otherwise adopt it: `cdkdctl adopt {name} --region {}`",
+            "to leave the stack out, name the others and add `--exclusively`; {}; otherwise adopt it: `cdkdctl adopt {name} --region {}`",
             how_to_undo(name.as_str(), key.region.as_str()),
             key.region
         );

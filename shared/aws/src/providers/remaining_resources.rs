@@ -17,9 +17,9 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::cloud_control::refused;
-use super::single_resource_stacks::{CAPABILITIES, NEXT_POLL, SingleResourceStacks, outputs};
+use super::single_resource_stacks::{NEXT_POLL, SingleResourceStacks, outputs};
 use crate::clients::failure::Failure;
-use crate::references::cloudformation::is_missing;
+use crate::references::cloudformation::{CAPABILITIES, is_missing};
 use crate::{settings, system};
 
 /// What takes the place of a request token of Cloud Control: `remains|{operation}|{type}|{address}|{mark of the call}`.

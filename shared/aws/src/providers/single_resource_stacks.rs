@@ -23,15 +23,12 @@ use serde_json::{Map, Value, json};
 
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::{CloudControl, refused};
-use crate::references::cloudformation::{CloudFormation, TemplateSource};
+use crate::references::cloudformation::{CAPABILITIES, CloudFormation, TemplateSource};
 use crate::{Invocation, settings, system};
 
 /// How long to wait before the next poll of a stack, in milliseconds. An account may ask for stacks only some
 /// times a second.
 pub(super) const NEXT_POLL: i64 = 1000;
-
-/// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
-pub(crate) const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
 
 /// What takes the place of a request token of Cloud Control: `stack|{operation}|{type}|{ARN of the stack}`.
 const TOKEN: &str = "stack|";

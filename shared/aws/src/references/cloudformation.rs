@@ -45,6 +45,9 @@ impl RunsBucket {
     }
 }
 
+/// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
+pub(crate) const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
+
 /// The response of CloudFormation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lookup<T> {

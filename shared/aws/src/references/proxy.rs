@@ -12,8 +12,7 @@ use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
 use crate::clients::failure::Failure;
-use crate::providers::single_resource_stacks::CAPABILITIES;
-use crate::references::cloudformation::{TemplateSource, is_missing};
+use crate::references::cloudformation::{CAPABILITIES, TemplateSource, is_missing};
 use crate::store::stack::Session;
 use crate::system;
 
