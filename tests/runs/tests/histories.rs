@@ -25,7 +25,7 @@ const INPUTS: [(&str, Form); 7] = [
 ];
 
 /// The fields that no history has to have, by the reason.
-const HARMLESS: [(&str, &[&str]); 5] = [
+const HARMLESS: [(&str, &[&str]); 6] = [
     (
         "it makes a run change nothing",
         &["deploy options.dryRun", "destroy dryRun", "scrub dryRun", "collect-garbage dryRun"],
