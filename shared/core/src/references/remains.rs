@@ -216,7 +216,7 @@ mod tests {
         remains.insert("Db", &own, "call-1");
         assert!(remains.is_written_by("Db", "call-1"));
         let outputs = Address::parse("Shop#Db").unwrap().own_outputs(&remains.outputs);
-        assert_eq!(Vec::from_iter(outputs.keys()), ["Port"]);
+        assert_eq!(outputs.keys().collect::<Vec<_>>(), ["Port"]);
 
         let mut retaining = remains.clone();
         retaining.take_out("Db", "Retain");
