@@ -75,14 +75,19 @@ def _find_record(type_name: str, identifier: str) -> dict[str, Any] | None:
 
 def _record_of_cloudformation(type_name: str, identifier: str) -> dict[str, Any] | None:
     """Returns a record of a resource that a stack has, if the service of its type is not emulated."""
+    for record in _records_of_stacks(type_name):
+        if identifier in (record["Identifier"], record["PhysicalId"]):
+            return {**record, "Identifier": identifier}
+    return None
+
+
+def _records_of_stacks(type_name: str) -> list[dict[str, Any]]:
     from ministack.services.cloudformation import _stacks
 
-    for stack in list(_stacks.values()):
-        for logical_id, resource in stack.get("_resources", {}).items():
-            record = record_of_resource(logical_id, resource) if resource.get("ResourceType") == type_name else None
-            if record and identifier in (record["Identifier"], record["PhysicalId"]):
-                return {**record, "Identifier": identifier}
-    return None
+    records = [record_of_resource(logical_id, resource) for stack in list(_stacks.values())
+               for logical_id, resource in list(stack.get("_resources", {}).items())
+               if resource.get("ResourceType") == type_name]
+    return [record for record in records if record]
 
 
 def record_of_resource(logical_id: str, resource: dict[str, Any]) -> dict[str, Any] | None:
@@ -541,6 +546,7 @@ def list_resources(data: dict[str, Any]) -> dict[str, Any]:
     else:
         identifiers = [record["Identifier"] for record in _emulated_service()._resources.values()
                        if record["TypeName"] == schema.type_name]
+        identifiers = list({*identifiers, *(record["Identifier"] for record in _records_of_stacks(schema.type_name))})
     start = int(data.get("NextToken") or 0)
     size = int(data.get("MaxResults") or 100)
     found = []

@@ -162,7 +162,9 @@ def importer(schema: schemas.Schema) -> Any:
         values = [identifier.get("/".join(path), "") for path in schema.primary]
         record = cloudcontrol._find_record(schema.type_name, "|".join(values))
         if record:
-            return record["PhysicalId"], record["Attributes"]
+            # ministack knows a secret by its name, and `Ref` returns the ARN.
+            is_secret = schema.type_name == "AWS::SecretsManager::Secret"
+            return values[0] if is_secret else record["PhysicalId"], record["Attributes"]
         # The resource was created through the API of its service.
         model = cloudcontrol._full_model(schema, "|".join(values)) or {}
         return values[-1], {name: value for name, value in model.items() if (name,) in schema.read_only}

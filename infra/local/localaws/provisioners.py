@@ -316,7 +316,10 @@ def _check_rule(properties: Properties) -> None:
 
 def _correct_references(handlers: dict[str, Any], reference: Callable[[str, Properties], str],
                         own: Callable[[str], str]) -> None:
-    """Lets `Ref` return in a stack what it returns in AWS. `reference` makes that of ministack's id, and `own` the reverse."""
+    """Lets `Ref` return in a stack what it returns in AWS. `reference` makes that of ministack's id, and `own` the reverse.
+
+    Source: AWS CloudFormation Template Reference, "Return values" of each type.
+    """
     create, update, delete = handlers["create"], handlers["update"], handlers["delete"]
 
     def corrected(made: tuple[str, Any], properties: Properties, stack: str) -> tuple[str, Any]:
@@ -331,6 +334,23 @@ def _correct_references(handlers: dict[str, Any], reference: Callable[[str, Prop
 def _rule_with_bus(name: str, properties: Properties) -> str:
     bus = properties.get("EventBusName", "default").rsplit("event-bus/", 1)[-1]
     return name if bus == "default" else f"{bus}|{name}"
+
+
+def _arn_of_api(api: str, _: Properties) -> str:
+    from ministack.core.responses import get_account_id, get_region
+
+    return f"arn:aws:appsync:{get_region()}:{get_account_id()}:apis/{api}"
+
+
+def _arn_of_api_key(key: str, properties: Properties) -> str:
+    return f"{_arn_of_api(properties['ApiId'], properties)}/apikeys/{key}"
+
+
+def _secret_field(secret_id: str, field: str) -> str:
+    from ministack.services import secretsmanager
+
+    _, secret = secretsmanager._resolve(secret_id)
+    return secret[field] if secret else secret_id
 
 
 def _arn_of_profile(name: str) -> str:
@@ -513,4 +533,8 @@ def install() -> None:
     _check_before_create(handlers["AWS::Events::Rule"], _check_rule)
     _correct_references(handlers["AWS::Events::Rule"], _rule_with_bus, lambda known: known.rsplit("|", 1)[-1])
     _correct_references(handlers["AWS::IAM::InstanceProfile"], lambda arn, _: arn.rsplit("/", 1)[-1], _arn_of_profile)
+    _correct_references(handlers["AWS::AppSync::GraphQLApi"], _arn_of_api, lambda arn: arn.rsplit("/", 1)[-1])
+    _correct_references(handlers["AWS::AppSync::ApiKey"], _arn_of_api_key, lambda arn: arn.rsplit("/", 1)[-1])
+    _correct_references(handlers["AWS::SecretsManager::Secret"], lambda name, _: _secret_field(name, "ARN"),
+                        lambda arn: _secret_field(arn, "Name"))
     _check_before_create(handlers["AWS::Scheduler::Schedule"], _check_schedule)

@@ -47,10 +47,14 @@ def _application() -> Template:
 
 
 def _nested(properties: Properties) -> Properties:
-    """Returns the resource that a macro makes of an application."""
+    """Returns the resource that a macro makes of an application. Its template has another address each time.
+
+    Source: AWS Serverless Application Repository API Reference, ``CreateCloudFormationTemplate``.
+    """
     tags = [{"Key": key, "Value": value} for key, value in properties.get("Tags", {}).items()]
     others = {name: value for name, value in properties.items() if name not in ("Location", "Tags")}
-    return {"Type": "AWS::CloudFormation::Stack", "Properties": {**others, "TemplateURL": _URL, "Tags": tags}}
+    url = f"{_URL}?X-Amz-Signature={uuid.uuid4().hex}"
+    return {"Type": "AWS::CloudFormation::Stack", "Properties": {**others, "TemplateURL": url, "Tags": tags}}
 
 
 def check_permission(macro: str) -> None:
@@ -111,7 +115,8 @@ def _expand_macros() -> None:
         return original(expand(template), *arguments, **named)
 
     def resolve_template(params: dict[str, Any]) -> Any:
-        return (json.dumps(_application()), None) if params.get("TemplateURL") == [_URL] else resolve(params)
+        is_application = str((params.get("TemplateURL") or [""])[0]).startswith(_URL)
+        return (json.dumps(_application()), None) if is_application else resolve(params)
 
     for module in (changesets, engine, handlers):
         module._apply_transforms = apply

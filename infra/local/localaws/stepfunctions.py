@@ -766,6 +766,7 @@ def definition_problem(text: Any) -> str | None:
     # Step Functions accepts 2 for 2.0, and expressions in some places where statelint demands literals.
     config = Config(ignored_problem_types={ProblemType.FLOAT, ProblemType.URI})
     # It also accepts `-` and `$` in the names of a path, as in `$.detail-type` of each event of EventBridge.
+    # Source: the state machines that cdklabs/construct-hub and automated-security-response-on-aws deploy.
     plain = json.loads(re.sub(r'"\$\.[\w.$-]+"', lambda path: "\"$" + re.sub("[$-]", "x", path.group()[2:]), text))
     problems = [one for one in Linter.validate(plain, config) if not _FALSE_PROBLEM.search(one)]
     if problems:

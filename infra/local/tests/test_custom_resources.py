@@ -174,6 +174,21 @@ class CustomResources(unittest.TestCase):
                 self.assertEqual(created["Data"]["Parameter.Value"], "hello")
                 self.assertEqual(created["PhysicalResourceId"], "greeting")
 
+    def test_sdk_call_in_a_stack(self) -> None:
+        function = self.create("sdk-call-in-stack", {
+            "index.js": handler_code("custom-resources/aws-custom-resource-handler/index.js")})
+        server.client("ssm").put_parameter(Name="/farewell", Type="String", Value="bye")
+        call = {"service": "SSM", "action": "getParameter", "parameters": {"Name": "/farewell"},
+                "physicalResourceId": {"id": "farewell"}}
+        properties = {"ServiceToken": function, "Create": json.dumps(call), "ServiceTimeout": 30}
+        template = {"Resources": {"Call": {"Type": "Custom::AWS", "Properties": properties}},
+                    "Outputs": {"Value": {"Value": {"Fn::GetAtt": ["Call", "Parameter.Value"]}}}}
+        cloudformation = server.client("cloudformation")
+        cloudformation.create_stack(StackName="sdk-call", TemplateBody=json.dumps(template))
+        outputs = support.wait_for(
+            lambda: cloudformation.describe_stacks(StackName="sdk-call")["Stacks"][0].get("Outputs"), 30)
+        self.assertEqual(outputs[0]["OutputValue"], "bye")
+
     def test_bucket_deployment(self) -> None:
         lambda_ = server.client("lambda")
         self.s3.create_bucket(Bucket="assets")
