@@ -948,6 +948,11 @@ Resources:
                 Effect: Allow
                 Action: s3:GetObject
                 Resource: !Sub "arn:${AWS::Partition}:s3:::cdk-*-assets-${AWS::AccountId}-*/*"
+              # In a stack without a role, a macro asks for the template of an application, such as one that rotates a secret.
+              - Sid: Applications
+                Effect: Allow
+                Action: [serverlessrepo:CreateCloudFormationTemplate, serverlessrepo:GetCloudFormationTemplate]
+                Resource: !Sub "arn:${AWS::Partition}:serverlessrepo:*:*:applications/*"
 
   AdoptFunction:
     Type: AWS::Lambda::Function
@@ -1575,10 +1580,10 @@ Resources:
                 Action: [cloudformation:ListImports, cloudformation:GetTemplate, cloudformation:DescribeStackResources]
                 Resource: "*"
               # A plan asks Cloud Control whether the fixed names of new resources are taken. That reads with the role
-              # cdkd-exec; the function itself cannot change a resource.
+              # cdkd-exec; the function itself cannot change a resource. An adoption finds an API key in the list of its API.
               - Sid: CloudControl
                 Effect: Allow
-                Action: cloudformation:GetResource
+                Action: [cloudformation:GetResource, cloudformation:ListResources]
                 Resource: "*"
               - Sid: PassExecRole
                 Effect: Allow

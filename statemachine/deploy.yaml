@@ -66,7 +66,12 @@ steps:
   Assign: {run: $answer.run}
   Output: {done: $answer.done}
 - All surveyed?: An invocation that ran out of time says so; the next goes on where it stood
-  choose: {$not($input.done): Survey resources, $run.dryRun: Plan, else: Plan adoption}
+  choose: {$not($input.done): Survey resources, else: List obstacles}
+- List obstacles: Asks CloudFormation whether it would change resources, and fails with all that speaks against the adoption
+  call: adopt check
+  payload: {run: $run, stacks: $cloudFormationStacks}
+- Is the adoption meant?: A dry run only plans
+  choose: {$run.dryRun: Plan, else: Plan adoption}
 - Plan adoption: Refuses stacks that cdkd cannot take over, before CloudFormation gives anything up
   call: resolve adopt
 - Retain in CloudFormation: Before cdkd records the resources of adopted stacks, CloudFormation must not change or delete them

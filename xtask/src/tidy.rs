@@ -112,6 +112,7 @@ fn every_failure_under_the_lock_is_aborted() {
         "Publish assets",
         "Check for changes",
         "Survey resources",
+        "List obstacles",
         "Plan adoption",
         "Retain in CloudFormation",
         "Release",

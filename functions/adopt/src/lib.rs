@@ -2,6 +2,7 @@
 //!
 //! | payload | does |
 //! |---|---|
+//! | `{action: "check", run, stacks}` | previews the first update of each stack, and fails with all obstacles of the adoption |
 //! | `{action: "retain", run, stacks}` | makes CloudFormation retain the resources of the stacks, learns the attributes that only it knows, and forbids it to update them; afterwards cdkd puts them on record |
 //! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one with outputs in use or with remaining resources becomes a proxy stack |
 //!
@@ -14,9 +15,10 @@ use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::providers::adoption::{Retention, StackProgress};
 use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_aws::{Invocation, system};
+use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::adoption::{Survey, how_to_undo};
+use cdkd_core::run::documents::adoption::{Survey, how_to_undo, list_obstacles};
 use cdkd_core::run::documents::config::StackTreeIds;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
@@ -37,6 +39,7 @@ struct Payload {
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Action {
+    Check,
     Retain,
     Delete,
 }
@@ -61,6 +64,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, stacks } = parse_payload(payload, "adopt")?;
     let way_back = way_back(&stacks);
     let response = match action {
+        // Nothing has changed yet, so there is nothing to undo.
+        Action::Check => return respond(&Box::pin(check_all(&invocation, run, &stacks)).await?),
         Action::Retain => Box::pin(retain_all(&invocation, &run, stacks)).await,
         Action::Delete => Box::pin(delete_all(&invocation, run, stacks)).await,
     };
@@ -74,6 +79,14 @@ fn way_back(stacks: &[StackTreeIds]) -> String {
     let names: Vec<&str> = stacks.iter().filter_map(|stack| Some(stack_name(stack.ids.first()?))).collect();
     let region = stacks.first().map(|stack| stack.region.as_str()).unwrap_or_default();
     how_to_undo(&names.join(" "), region)
+}
+
+async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {
+    let survey = invocation.runs.documents(&run).read::<Survey>().await?;
+    let mut obstacles: Vec<Error> = survey.obstacles.iter().map(Cause::to_error).collect();
+    obstacles.extend(invocation.cloudformation.obstacles_to_retention(&run, stacks, &survey.texts).await?);
+    list_obstacles(obstacles)?;
+    Ok(Response { status: Status::Done, run })
 }
 
 async fn retain_all(invocation: &Invocation, run: &Run, stacks: Vec<StackTreeIds>) -> Result<Response> {

@@ -251,7 +251,8 @@ async fn work(
         Action::CleanUp if run.operation == RunOperation::Destroy => {
             let task = config.destroy()?;
             let plan = plan::destroy(key, &host.record().borrow(), &task.retained())?;
-            let has_proxy = host.record().borrow().proxy().has_any();
+            let has_proxy =
+                host.record().borrow().proxy().has_any() || host.record().borrow().proxy_keeps_id();
             let delete = Box::pin(engine.delete_all(plan.deletes));
             if has_proxy && !task.retain_all {
                 Box::pin(host.exports.destroy_with_proxy(delete)).await
@@ -282,6 +283,9 @@ async fn apply(
         deploy.stack(key)?.adopted.as_ref().map(|stack| Adoption { stack, probed: probed.as_deref() });
     let options = DeployOptions { adoption, ..options_of(exports.session, config)? };
     let (tree, plan) = (planned.tree()?, &planned.plan);
+    if adoption.is_some_and(|adoption| adoption.stack.keeps_id) {
+        exports.note_kept_id().await?;
+    }
     let applied = Box::pin(engine.apply(&tree, plan, &options));
     let Some(proxy) = &plan.proxy else { return applied.await };
     if let Some(adopted) = &deploy.stack(key)?.adopted {

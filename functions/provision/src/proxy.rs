@@ -1,7 +1,7 @@
 //! Keeps the [proxy stack](cdkd_core::references::proxy) in step with a run. Every invocation repeats the steps of its phase, and
 //! one that is done already changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::references::proxy::ProxyStack;
 use cdkd_core::lifecycle::Worked;
@@ -37,6 +37,17 @@ impl Exports<'_> {
         let mut records = self.records.lock().await;
         if self.record.borrow().proxy_outputs() != *names {
             self.record.borrow_mut().set_proxy_outputs(names.clone());
+            records.record = self.record.borrow().clone();
+            records.save().await?;
+        }
+        Ok(())
+    }
+
+    /// Stores that an adoption leaves a proxy stack for the sake of its id, so that a destroy deletes it.
+    pub async fn note_kept_id(&self) -> Result<()> {
+        let mut records = self.records.lock().await;
+        if !self.record.borrow().proxy_keeps_id() {
+            self.record.borrow_mut().note_proxy_keeps_id();
             records.record = self.record.borrow().clone();
             records.save().await?;
         }
@@ -137,8 +148,8 @@ impl Exports<'_> {
 
     /// Destroys a stack with a proxy stack. That loses its exports before `delete` begins, and its imports afterwards.
     pub async fn destroy_with_proxy(&self, delete: impl Future<Output = Result<Worked>>) -> Result<Worked> {
-        let only_imports = |present: &Proxy| Proxy { imports: present.imports.clone(), ..Proxy::default() };
-        match self.proxy().change(&only_imports).await {
+        let without_outputs = |present: &Proxy| Proxy { outputs: BTreeMap::new(), ..present.clone() };
+        match self.proxy().change(&without_outputs).await {
             Err(error) if error.code() == Code::StackHasActiveImportsError => {
                 return Ok(Worked::Failed(error, UnfinishedState::RolledBack));
             }

@@ -143,6 +143,11 @@ impl Adoption {
         let adopted =
             AdoptedStack { kept_outputs: kept_outputs.clone(), read_outputs: read.names, ..stack.adopted() };
         self.warnings.extend(policy_warnings(key, stack, &adopted));
+        if adopted.keeps_id {
+            self.warnings.push(format!(
+                "CloudFormation keeps an empty stack of {key}, because resources use its `AWS::StackId`; a release needs it"
+            ));
+        }
         self.stacks.insert(key.clone(), adopted);
         Ok(kept_outputs)
     }

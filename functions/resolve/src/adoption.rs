@@ -7,9 +7,10 @@ use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
 use cdkd_aws::references::View;
 use cdkd_aws::{Invocation, settings, system};
+use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::provider::ProviderResult;
-use cdkd_core::run::documents::adoption::{Survey, list_obstacles};
+use cdkd_core::run::documents::adoption::Survey;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::planning::survey::{ResourceRead, StackSurvey};
@@ -47,7 +48,7 @@ pub(crate) async fn judge(
     Ok(run.clone().into())
 }
 
-/// Reads the resources, as many as there is time for. Fails with all obstacles that earlier steps and this one have found.
+/// Reads the resources, as many as there is time for. Notes all obstacles that earlier steps and this one have found.
 pub(crate) async fn survey(
     invocation: &Invocation,
     run: &Run,
@@ -76,7 +77,9 @@ pub(crate) async fn survey(
             return Ok(SurveyResponse { done: false, run: documents.write(&survey).await? });
         }
     }
-    list_obstacles(obstacles)?;
+    let adopted = config.deploy()?.stacks.iter().filter_map(|stack| stack.adopted.as_ref());
+    survey.texts = adopted.flat_map(|stack| stack.texts.iter().cloned()).collect();
+    survey.obstacles = obstacles.iter().flat_map(Error::each).map(Cause::from).collect();
     Ok(SurveyResponse { done: true, run: documents.write(&survey).await? })
 }
 

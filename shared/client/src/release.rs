@@ -14,9 +14,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use aws_sdk_cloudformation::Client as CloudFormation;
 use aws_sdk_cloudformation::types::{
     Capability, ChangeAction, ChangeSetStatus, ChangeSetType, ExecutionStatus, Parameter, RequiresRecreation,
-    ResourceChange, ResourceChangeDetail, ResourceToImport, Stack, Tag,
+    ResourceChange, ResourceChangeDetail, ResourceToImport, Stack, Tag, TemplateStage,
 };
 use cdkd_core::Code;
+use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, DENY_ALL};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack, ImportedResource, InlinePolicy};
 use cdkd_core::references::proxy::{self, Proxy};
@@ -196,8 +197,11 @@ impl Client {
         // A proxy stack keeps its exports while it gets the resources.
         let proxy = earlier.as_ref().and_then(|it| Some((proxy::owner(it)?, Proxy::of_template(it))));
         let remains = earlier.as_ref().map(Remains::of_template).unwrap_or_default();
+        let processed =
+            if remains.has_macros() { stack.template_at(TemplateStage::Processed).await? } else { None };
+        let processed = processed.unwrap_or_default();
         let whole = |template: &Value| match &proxy {
-            Some((prefix, proxy)) => remains.add_to(proxy.template_with(prefix, template)),
+            Some((prefix, proxy)) => remains.add_to_import(proxy.template_with(prefix, template), &processed),
             None => template.clone(),
         };
         if let Some((_, proxy)) = &proxy {
@@ -212,7 +216,7 @@ impl Client {
         }
         if let Some(found) = &found {
             if earlier == Some(whole(&plan.template)) && is_complete(found) {
-                return stack.set_policy("Deny").await;
+                return stack.set_policy(DENY_ALL).await;
             }
             let is_own =
                 is_new || proxy.is_some() || earlier.as_ref().and_then(Deployed::of_template).is_some();
@@ -238,7 +242,7 @@ impl Client {
             stack.undo_import().await?;
         }
         imported?;
-        stack.set_policy("Deny").await
+        stack.set_policy(DENY_ALL).await
     }
 
     /// Gives a stack that CloudFormation has imported the template that cdkd has deployed. cdkd has to have forgotten it. Returns
@@ -318,8 +322,13 @@ impl ReleasedStack<'_> {
         }
     }
 
+    /// Returns the template as it was written, if that is JSON.
     async fn template(&self) -> Result<Option<Value>> {
-        let found = self.api.get_template().stack_name(&self.name).send().await;
+        self.template_at(TemplateStage::Original).await
+    }
+
+    async fn template_at(&self, stage: TemplateStage) -> Result<Option<Value>> {
+        let found = self.api.get_template().stack_name(&self.name).template_stage(stage).send().await;
         let found = found.map_err(|error| Error::of_sdk(&error, &format!("read the template of {self}")))?;
         Ok(serde_json::from_str(found.template_body().unwrap_or_default()).ok())
     }
@@ -348,7 +357,7 @@ impl ReleasedStack<'_> {
         if proxy::is_proxy(&template) {
             return Ok(());
         }
-        self.set_policy("Allow").await?;
+        self.set_policy(ALLOW_ALL).await?;
         let of_proxy = Remains::of_template(&template).add_to(Proxy::of_template(&template).template(prefix));
         let (body, url) = self.body(&of_proxy).await?;
         let update = self.api.update_stack().stack_name(&self.name).set_capabilities(Some(capabilities()));
@@ -374,13 +383,8 @@ impl ReleasedStack<'_> {
         protected.map(drop).map_err(|error| Error::of_sdk(&error, &format!("protect {self}")))
     }
 
-    /// Allows or forbids CloudFormation to change resources.
-    async fn set_policy(&self, effect: &str) -> Result<()> {
-        let body = json!({ "Statement": [
-            { "Effect": effect, "Action": "Update:*", "Principal": "*", "Resource": "*" },
-        ] });
-        let set =
-            self.api.set_stack_policy().stack_name(&self.name).stack_policy_body(body.to_string()).send();
+    async fn set_policy(&self, policy: &str) -> Result<()> {
+        let set = self.api.set_stack_policy().stack_name(&self.name).stack_policy_body(policy).send();
         set.await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("set the policy of {self}")))
     }
 
@@ -483,7 +487,7 @@ impl ReleasedStack<'_> {
         let Some(deployed) = Deployed::of_template(&template) else {
             return self.repeat_failed_update(&template).await;
         };
-        self.set_policy("Allow").await?;
+        self.set_policy(ALLOW_ALL).await?;
         let mut resources = Vec::new();
         for moved in deployed.missing(&template.clone()) {
             let other = self.client.released(&self.region, &moved.stack);
@@ -501,6 +505,10 @@ impl ReleasedStack<'_> {
         }
         if !resources.is_empty() {
             self.import(&template, &resources).await?;
+        }
+        let protected = plan::protected_resources(&template);
+        if !protected.is_empty() {
+            self.set_policy(&stack_policy::protecting(&protected)).await?;
         }
         for unused in &deployed.unused {
             let unused = self.client.released(&self.region, unused);

@@ -1,4 +1,4 @@
-//! Adoptions of what apps in production have: custom resources, private types, resources that are gone, and runs that fail.
+//! Adoptions of what apps in production have: custom resources, resources that are gone, and runs that fail.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -7,38 +7,38 @@ use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Map, Value, json};
 
-use crate::adopt::{adopt, deploy_with_cloudformation, settled, status};
+use crate::adopt::{adopt, deploy_with_cloudformation, status};
 use crate::command::folder;
 use crate::release::release;
 
 /// Creates a stack with CloudFormation.
-fn create(world: &World, name: &str, template: &Value) {
+pub(crate) fn create(world: &World, name: &str, template: &Value) {
     let app = App::from(Stack::new(name, template));
     deploy_with_cloudformation(world.aws.api(), &app, &[(name, &format!("{name}.template.json"))]);
 }
 
-fn ask(world: &World, action: &str, stack: &str, field: &str) -> String {
+pub(crate) fn ask(world: &World, action: &str, stack: &str, field: &str) -> String {
     let response = world.aws.api().query(Query::CloudFormation, action, &[("StackName", stack)]).unwrap();
     response.get(field).unwrap_or_default().to_owned()
 }
 
-fn template_of(world: &World, stack: &str) -> Value {
+pub(crate) fn template_of(world: &World, stack: &str) -> Value {
     ask(world, "GetTemplate", stack, "TemplateBody").parse().unwrap()
 }
 
-fn id_in_cloudformation(world: &World, stack: &str, logical_id: &str) -> String {
+pub(crate) fn id_in_cloudformation(world: &World, stack: &str, logical_id: &str) -> String {
     let request = [("StackName", stack), ("LogicalResourceId", logical_id)];
     let found = world.aws.api().query(Query::CloudFormation, "DescribeStackResource", &request).unwrap();
     found.get("StackResourceDetail/PhysicalResourceId").unwrap().to_owned()
 }
 
 /// Returns the value that Parameter Store has for a resource.
-fn value(world: &World, stack: &str, logical_id: &str) -> Value {
+pub(crate) fn value(world: &World, stack: &str, logical_id: &str) -> Value {
     let request = json!({ "Name": world.physical_id(stack, logical_id) });
     world.aws.api().json(Json::Ssm, "GetParameter", &request).unwrap()["Parameter"]["Value"].take()
 }
 
-fn attribute(logical_id: &str, name: &str) -> Value {
+pub(crate) fn attribute(logical_id: &str, name: &str) -> Value {
     json!({ "Fn::GetAtt": [logical_id, name] })
 }
 
@@ -46,7 +46,7 @@ fn dry_run(world: &World, stacks: &[&str]) -> cdkd_e2e::Run {
     world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": stacks, "options": { "dryRun": true } }))
 }
 
-fn role(service: &str) -> Value {
+pub(crate) fn role(service: &str) -> Value {
     let principal = json!({ "Service": format!("{service}.amazonaws.com") });
     let statement = json!({ "Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRole" });
     let trust = json!({ "Version": "2012-10-17", "Statement": [statement] });
@@ -54,7 +54,7 @@ fn role(service: &str) -> Value {
 }
 
 /// Returns a custom resource `Lookup` with its handler. Each call of that returns other values.
-fn lookup() -> Value {
+pub(crate) fn lookup() -> Value {
     let code = "import cfnresponse, uuid\ndef handler(event, context):\n    call = uuid.uuid4().hex\n    \
                 data = {'Host': 'host-' + call, 'Zones': ['a', call], 'AdminPassword': 'hunter-' + call}\n    \
                 cfnresponse.send(event, context, 'SUCCESS', data, 'lookup')\n";
@@ -102,6 +102,22 @@ fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they
 }
 
 #[test]
+fn an_attribute_that_its_handler_hides_stays_unknown() {
+    let (world, name) = (world(), "AdoptNoEcho");
+    let mut resources = lookup();
+    let code = &mut resources["Handler"]["Properties"]["Code"]["ZipFile"];
+    *code = code.as_str().unwrap().replace("'lookup')", "'lookup', True)").into();
+    resources["Host"] = setting(&attribute("Lookup", "Host"));
+    create(&world, name, &json!({ "Resources": resources }));
+    let run = adopt(&world, &[name]);
+    assert!(run.word() == "deployed" && run.says("`Host` of `Lookup` stays unknown"), "{}", run.outcome);
+    let host = value(&world, name, "Host");
+    assert_eq!(world.find(host.as_str().unwrap()), Vec::<String>::new());
+    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+    assert_eq!(value(&world, name, "Host"), host);
+}
+
+#[test]
 fn attributes_in_nested_stacks_are_learned_too() {
     let (world, name) = (world(), "AdoptDeep");
     let child =
@@ -117,86 +133,6 @@ fn attributes_in_nested_stacks_are_learned_too() {
     let run = adopt(&world, &[name]);
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     assert_eq!(world.row(name, "Host")["properties"]["Value"], value(&world, name, "Host"));
-}
-
-fn checks(targets: &[(&str, &str)]) -> Value {
-    let mut resources = json!({ "Jobs": { "Type": "AWS::SQS::Queue" } });
-    for (logical_id, target) in targets {
-        let target = json!({ "Fn::Sub": format!("${{Jobs.QueueName}}/{target}") });
-        resources[*logical_id] =
-            json!({ "Type": "Acme::Monitoring::Check", "Properties": { "Target": target } });
-        resources[format!("{logical_id}Report")] = setting(&attribute(logical_id, "ReportUrl"));
-    }
-    json!({ "Resources": resources })
-}
-
-#[test]
-fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() {
-    let (world, name) = (world(), "AdoptPrivate");
-    create(&world, name, &checks(&[("A", "1"), ("B", "1"), ("C", "1")]));
-    let first = id_in_cloudformation(&world, name, "A");
-    let run = adopt(&world, &[name]);
-    assert_eq!(run.word(), "deployed", "{}", run.outcome);
-    let remaining = template_of(&world, name)["Resources"].take();
-    assert_eq!(remaining.as_object().unwrap().keys().collect::<Vec<_>>(), ["CdkdProxy", "A", "B", "C"]);
-    let deploy = |targets: &[(&str, &str)]| world.deploy(Stack::new(name, &checks(targets)));
-    assert_eq!(deploy(&[("A", "1"), ("B", "1"), ("C", "1")]).word(), "unchanged");
-
-    deploy(&[("A", "2"), ("B", "2")]);
-    let resources = template_of(&world, name)["Resources"].take();
-    for logical_id in ["A", "B"] {
-        assert!(
-            resources[logical_id]["Properties"]["Target"].as_str().unwrap().ends_with("/2"),
-            "{resources}"
-        );
-    }
-    assert!(resources["C"].is_null(), "{resources}");
-    assert_eq!(
-        (id_in_cloudformation(&world, name, "A"), world.physical_id(name, "A")),
-        (first.clone(), first.clone())
-    );
-    assert_eq!(value(&world, name, "AReport"), format!("https://checks.example.com/{first}"));
-
-    let (succeeded, said) = release(&world, &[name, "--yes"]);
-    assert!(succeeded, "{said}");
-    assert_eq!(template_of(&world, name), checks(&[("A", "2"), ("B", "2")]));
-    assert_eq!(id_in_cloudformation(&world, name, "A"), first);
-    assert_eq!(adopt(&world, &[name]).word(), "deployed");
-    world.destroy(name);
-    assert_eq!((settled(world.aws.api(), name), world.queues(name)), (None, 0));
-}
-
-#[test]
-fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
-    let (world, name) = (world(), "AdoptBuild");
-    let template = |description: &str| {
-        let project = json!({
-            "Description": description,
-            "ServiceRole": attribute("Role", "Arn"),
-            "Artifacts": { "Type": "NO_ARTIFACTS" },
-            "Source": { "Type": "NO_SOURCE", "BuildSpec": "version: 0.2" },
-            "Environment": { "Type": "LINUX_CONTAINER", "ComputeType": "BUILD_GENERAL1_SMALL", "Image": "any" },
-        });
-        json!({ "Resources": {
-            "Role": role("codebuild"),
-            "Project": { "Type": "AWS::CodeBuild::Project", "Properties": project },
-            "Place": setting(&attribute("Project", "Arn")),
-        } })
-    };
-    create(&world, name, &template("first"));
-    assert_eq!(adopt(&world, &[name]).word(), "deployed");
-    let request = json!({ "names": [world.physical_id(name, "Project")] });
-    let project =
-        || world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].take();
-    world.deploy(Stack::new(name, &template("second")));
-    assert_eq!(
-        (&project()["description"], &project()["arn"]),
-        (&json!("second"), &value(&world, name, "Place"))
-    );
-
-    let forgotten = world.run("cdkd-destroy", &json!({ "stacks": [name], "retain": ["Project"] }));
-    assert_eq!(forgotten.word(), "destroyed", "{}", forgotten.outcome);
-    assert_eq!((settled(world.aws.api(), name), &project()["description"]), (None, &json!("second")));
 }
 
 #[test]
@@ -224,17 +160,18 @@ fn a_dry_run_lists_every_obstacle_and_an_unreadable_resource_freezes_nothing() {
     create(&world, "AdoptBlind", &json!({ "Resources": queue }));
     let token = json!({ "Token": { "Type": "String", "NoEcho": true, "Default": "" } });
     create(&world, "AdoptMasked", &json!({ "Parameters": token, "Resources": queue }));
+    let topic = json!({ "Type": "AWS::SNS::Topic", "Properties": { "DisplayName": "Aufträge" } });
+    create(&world, "AdoptGarbled", &json!({ "Resources": { "Topic": topic } }));
     let reads = Rule::on("cloudcontrol", "GetResource").body("AdoptBlind-Jobs").answer(
         403,
         "AccessDeniedException",
         "no reads",
     );
     let _denied = world.rule(reads);
-    let refused = dry_run(&world, &["AdoptAbsent", "AdoptMasked", "AdoptBlind"]).refused("CannotAdopt");
-    says(
-        &refused,
-        &["3 obstacles", "no stack `AdoptAbsent`", "`Token`", "`Jobs` (AWS::SQS::Queue) cannot be read"],
-    );
+    let stacks = ["AdoptAbsent", "AdoptMasked", "AdoptBlind", "AdoptGarbled"];
+    let refused = dry_run(&world, &stacks).refused("CannotAdopt");
+    says(&refused, &["4 obstacles", "no stack `AdoptAbsent`", "`Token`", "Topic.DisplayName"]);
+    says(&refused, &["`Jobs` (AWS::SQS::Queue) cannot be read"]);
     says(&adopt(&world, &["AdoptBlind"]).refused("CannotAdopt"), &["no reads"]);
     assert_eq!(status(world.aws.api(), "AdoptBlind").unwrap(), "CREATE_COMPLETE");
     assert_eq!(ask(&world, "GetStackPolicy", "AdoptBlind", "StackPolicyBody"), "");
@@ -273,7 +210,9 @@ fn an_unfinished_adoption_is_undone_by_a_release() {
             world.check_not_on_record(stack);
         }
         assert_eq!(ask(&world, "GetStackPolicy", name, "StackPolicyBody"), policy);
-        assert!(ask(&world, "GetStackPolicy", &sibling, "StackPolicyBody").contains("Allow"));
+        let of_sibling = ask(&world, "GetStackPolicy", &sibling, "StackPolicyBody");
+        // A stack cannot lose the policy that it has got.
+        assert!(if action == "DeleteStack" { of_sibling.contains("Allow") } else { of_sibling.is_empty() });
         assert_eq!(ask(&world, "DescribeStacks", name, "Stacks/member/EnableTerminationProtection"), "true");
         assert!(world.queue_lives(&url));
         assert_eq!(adopt(&world, &[name, &sibling]).word(), "deployed");

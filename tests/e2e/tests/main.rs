@@ -9,6 +9,7 @@
 mod accounts;
 mod adopt;
 mod adopt_production;
+mod adopt_remains;
 mod adopted_outputs;
 mod alarms;
 mod approval;

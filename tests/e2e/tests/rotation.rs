@@ -6,7 +6,8 @@ use cdkd_e2e::{App, Stack, World, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use crate::adopt::{adopt, deploy_with_cloudformation, status};
+use crate::adopt::{deploy_with_cloudformation, settled};
+use crate::adopt_remains::{give_back, take_over};
 use crate::single_resource_stacks::single_resource_stacks;
 
 /// What `addRotationSingleUser` of a database writes. `version` is that of the application.
@@ -107,13 +108,37 @@ fn a_function_that_secrets_manager_hosts_rotates_a_password() {
     assert_eq!(single_resource_stacks(&world, name), [""; 0]);
 }
 
+/// Lets CloudFormation deploy the `first` stack, and cdkd the `second`. The stack then goes back, and cdkd adopts and destroys it.
+fn rotates_throughout(name: &str, first: impl Fn() -> Stack, second: Stack, functions: [&str; 2]) {
+    let (world, file) = (world(), format!("{name}.template.json"));
+    deploy_with_cloudformation(world.aws.api(), &App::from([first()]), &[(name, &file)]);
+    take_over(&world, name);
+    assert_eq!(rotates(&world, name), functions[0]);
+    assert_eq!(world.deploy(first()).word(), "unchanged");
+    world.deploy(second);
+    assert_eq!(rotates(&world, name), functions[1]);
+    assert_eq!(single_resource_stacks(&world, name), [""; 0]);
+
+    give_back(&world, name);
+    take_over(&world, name);
+    assert_eq!(rotates(&world, name), functions[1]);
+    let exists = || world.aws.api().invoke(functions[1], &json!({})).is_ok();
+    assert!(exists());
+    world.destroy(name);
+    assert_eq!(settled(world.aws.api(), name), None);
+    assert!(!exists());
+}
+
 #[test]
-fn a_stack_of_cloudformation_with_a_hosted_function_cannot_be_taken_over() {
-    let world = world();
-    let name = "HostedByOthers";
-    let app = App::from([with_hosted_function(name, "HostedThree")]);
-    deploy_with_cloudformation(world.aws.api(), &app, &[(name, "HostedByOthers.template.json")]);
-    let cause = adopt(&world, &[name]).refused("CannotAdopt");
-    assert!(cause["message"].as_str().unwrap().contains("`Schedule`"), "{cause}");
-    assert_eq!(status(world.aws.api(), name).as_deref(), Some("CREATE_COMPLETE"));
+fn a_hosted_function_goes_on_rotating_through_an_adoption_and_a_release() {
+    let (name, functions) = ("HostedByOthers", ["HostedThree", "HostedFour"]);
+    let second = with_hosted_function(name, functions[1]);
+    rotates_throughout(name, || with_hosted_function(name, functions[0]), second, functions);
+}
+
+#[test]
+fn an_application_goes_on_rotating_through_an_adoption_and_a_release() {
+    let name = "RotatedByOthers";
+    let second = with_application(name, "1.1.618");
+    rotates_throughout(name, || with_application(name, "1.1.367"), second, ["RotatedByOthersRotation"; 2]);
 }

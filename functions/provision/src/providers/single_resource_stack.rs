@@ -178,6 +178,9 @@ impl<'s> StackProvider<'s> {
         if let Some(address) = address.filter(|_| intent.operation != Operation::Create) {
             return Ok(self.remaining(address).send(&intent, desired).await);
         }
+        if let Some(address) = handle.as_ref().and_then(|(_, state)| remains::Address::of(state)) {
+            return Ok(self.remaining(address).refuse_new_wait());
+        }
         match self.stacks().send(&intent, desired, handle.as_ref()).await {
             Ok(progress) => self.undo_changes(&intent, progress).await,
             refused => Ok(refused),
@@ -240,8 +243,7 @@ impl<'s> StackProvider<'s> {
     /// the next invocation has to go on.
     async fn leave_resource(&self, state: &ResourceState) -> bool {
         let stack = state.stack();
-        // A wait condition is in the stack of its handle.
-        let is_own = single_resource_stack::handle(state.resource_type(), state.properties()).is_none();
+        let is_own = !single_resource_stack::is_in_stack_of_handle(state);
         let Some(stack) = stack.filter(|_| is_own) else { return true };
         loop {
             let response = match remains::Address::parse(stack) {
@@ -265,7 +267,7 @@ impl<'s> StackProvider<'s> {
 
     /// Returns the schema of a type. Only the registry of the account has those that the table lacks.
     async fn schema(&self, type_name: &str) -> ProviderResult<Option<TypeSchema>> {
-        if schema::is_listed(type_name) {
+        if schema::is_listed(type_name) || schema::is_custom(type_name) {
             return Ok(schema::lookup(type_name));
         }
         let Session { invocation, key, .. } = self.context.session;

@@ -134,11 +134,21 @@ impl RemainingResource<'_> {
     /// Lets CloudFormation forget the resource, which stays in AWS. A stack that is going back to CloudFormation keeps it.
     pub async fn leave(&self) -> ProviderResult<()> {
         let _turn = self.turn.lock().await;
-        if self.wait().await?.is_some_and(|found| proxy::is_proxy(&found.template)) {
-            self.take_out("Retain").await?;
-            self.delete_if_empty(self.wait().await?.as_ref()).await?;
+        let Some(found) = self.wait().await?.filter(|found| proxy::is_proxy(&found.template)) else {
+            return Ok(());
+        };
+        if found.remains.has_macro_for(self.address.logical_id) {
+            return self.refuse(400, "MadeByMacro", "a function that belongs to it would be deleted");
         }
-        Ok(())
+        self.take_out("Retain").await?;
+        self.delete_if_empty(self.wait().await?.as_ref()).await
+    }
+
+    /// Refuses a new wait condition for this handle. It would have to be created in the same stack.
+    pub fn refuse_new_wait(&self) -> ProviderResult<Progress> {
+        let message =
+            "a handle that was adopted cannot get another wait condition; give it another logical id";
+        self.refuse(400, "InvalidRequest", message)
     }
 
     /// Finds out how far a call is.
@@ -156,13 +166,20 @@ impl RemainingResource<'_> {
             return Ok(call.progress(failure_of(self.reason().await), None));
         }
         self.delete_if_empty(found.as_ref()).await?;
-        Ok(call.progress(Status::Success, found.map(|found| self.attributes(call.type_name, &found))))
+        let attributes = match &found {
+            Some(found) => Some(self.attributes(call.type_name, found).await?),
+            None => None,
+        };
+        Ok(call.progress(Status::Success, attributes))
     }
 
     /// Returns the attributes that the stack shows, or `None` if it does not have the resource.
     pub async fn read(&self, type_name: &str) -> ProviderResult<Option<Value>> {
         let Some(found) = self.find().await? else { return Ok(None) };
-        Ok(self.exists(&found).await?.then(|| self.attributes(type_name, &found)))
+        if !self.exists(&found).await? {
+            return Ok(None);
+        }
+        self.attributes(type_name, &found).await.map(Some)
     }
 
     /// An update of the stack succeeds even if a resource that has left its template could not be deleted.
@@ -173,9 +190,18 @@ impl RemainingResource<'_> {
         Ok(self.events().await?.first().is_some_and(|last| last["ResourceStatus"] == "DELETE_FAILED"))
     }
 
-    fn attributes(&self, type_name: &str, found: &Found) -> Value {
+    async fn attributes(&self, type_name: &str, found: &Found) -> ProviderResult<Value> {
         let own = self.address.own_outputs(&outputs(&found.description));
-        single_resource_stack::read_outputs(&schema::lookup(type_name).unwrap_or_default(), &own).into()
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own));
+        if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
+            let described = self.ask("DescribeStacks", json!({ "StackName": nested })).await;
+            let described = described.map_err(|failure| refused(&failure, &self.doing()))?;
+            for (name, value) in outputs(&described["Stacks"][0]) {
+                attributes[format!("Outputs.{name}")] = value;
+            }
+        }
+        Ok(attributes)
     }
 
     async fn delete_if_empty(&self, found: Option<&Found>) -> ProviderResult<()> {
@@ -238,7 +264,7 @@ impl RemainingResource<'_> {
     async fn find(&self) -> ProviderResult<Option<Found>> {
         let read = async {
             let description = self.ask("DescribeStacks", json!({})).await?["Stacks"][0].take();
-            let response = self.ask("GetTemplate", json!({})).await?;
+            let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await?;
             let template: Value =
                 response["TemplateBody"].as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
             Ok::<_, Failure>(Found { description, remains: Remains::of_template(&template), template })
@@ -274,7 +300,9 @@ impl RemainingResource<'_> {
     /// Sends a request with the role that changes resources. CloudFormation goes on with the role of the stack, if that has one.
     async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
         let aws = &self.stacks.invocation.aws;
-        input["StackName"] = json!(self.address.stack);
+        if input["StackName"].is_null() {
+            input["StackName"] = json!(self.address.stack);
+        }
         let services = aws.services.clone().unwrap_or_else(|| aws.own_service_apis());
         services.ask(&Service::CloudFormation.idempotent(action).with(input), &self.stacks.key.region).await
     }

@@ -9,7 +9,7 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::protocol::stack_status::outcome;
 use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
-use cdkd_core::provider::{Intent, Progress, ProviderKind, ProviderResult, Status, mark};
+use cdkd_core::provider::{Intent, Progress, ProviderKind, ProviderResult, Status, mark, schema_of};
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
@@ -111,7 +111,7 @@ impl SingleResourceStacks<'_> {
         desired: &Value,
     ) -> ProviderResult<()> {
         let type_name = intent.type_name.as_str();
-        if schema::is_listed(type_name) {
+        if schema::is_listed(type_name) || schema::is_custom(type_name) {
             return Ok(());
         }
         let registry = &self.invocation.cloudformation;
@@ -279,7 +279,7 @@ impl SingleResourceStacks<'_> {
 
     /// Returns the template of the stack that has the resource of a call.
     pub(super) fn template(&self, intent: &Intent, desired: &Value) -> Value {
-        let schema = schema::lookup(&intent.type_name).unwrap_or_default();
+        let schema = schema_of(&intent.type_name).unwrap_or_default();
         let state = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } => Some(state.clone()),
             _ => None,

@@ -74,7 +74,9 @@ impl ProxyStack<'_> {
                 _ => system::sleep(PAUSE).await,
             }
         };
-        let response = self.ask("GetTemplate", json!({})).await.map_err(|it| self.failed(it, "read"))?;
+        // Remaining resources may have macros.
+        let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await;
+        let response = response.map_err(|failure| self.failed(failure, "read"))?;
         let template: Value =
             response["TemplateBody"].as_str().and_then(|it| it.parse().ok()).unwrap_or_default();
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {

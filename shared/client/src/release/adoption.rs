@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use aws_sdk_cloudformation::types::{
     ChangeAction, EvaluationType, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
 };
-use cdkd_core::assembly::stack_policy::{ALLOW_ALL, ONLY_MODIFY};
+use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::check_releasable;
 use cdkd_core::references::proxy::is_proxy;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{NESTED, id};
-use cdkd_core::template::for_cloudformation::pins::{is_harmless, pinned, unpinned};
-use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, original};
+use cdkd_core::template::for_cloudformation::pins::{pinned, unpinned};
+use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, is_no_change, original};
 use serde_json::{Map, Value};
 
 use super::{ReleasedStack, capabilities, change_set_name, previous_parameters, refused};
@@ -120,8 +120,7 @@ impl<'c> ReleasedStack<'c> {
     }
 
     async fn restore(&self, found: &Stack, adopting: &Value) -> Result<()> {
-        let StackProtection { policy, termination_protection } = StackProtection::of_template(adopting);
-        if termination_protection {
+        if StackProtection::of_template(adopting).termination_protection {
             self.protect().await?;
         }
         let template = self.harmless_template(found, adopting).await?;
@@ -130,8 +129,7 @@ impl<'c> ReleasedStack<'c> {
             self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
         let update =
             update.set_parameters(Some(previous_parameters(found, &template))).set_tags(found.tags.clone());
-        // A stack cannot lose its policy, so one that had none gets one that allows everything.
-        let update = update.stack_policy_body(if policy.is_empty() { ALLOW_ALL } else { &policy });
+        let update = update.set_stack_policy_body(self.policy_to_restore(adopting).await?);
         let sent =
             update.stack_policy_during_update_body(ONLY_MODIFY).set_capabilities(Some(capabilities())).send();
         sent.await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
@@ -141,6 +139,19 @@ impl<'c> ReleasedStack<'c> {
             return Err(refused(message).hint("resolve this, and run the same command again"));
         }
         Ok(())
+    }
+
+    /// Returns the policy of the owner, unless the stack has it. The owner may have set another one since the adoption began.
+    async fn policy_to_restore(&self, adopting: &Value) -> Result<Option<String>> {
+        let found = self.api.get_stack_policy().stack_name(&self.name).send().await;
+        let found = found.map_err(|error| Error::of_sdk(&error, &format!("read the policy of {self}")))?;
+        let present = found.stack_policy_body.unwrap_or_default();
+        Ok(match stack_policy::of_owner(&present, adopting) {
+            of_owner if of_owner == present => None,
+            // A stack cannot lose its policy.
+            of_owner if of_owner.is_empty() => Some(ALLOW_ALL.to_owned()),
+            of_owner => Some(of_owner),
+        })
     }
 
     /// Returns the original template. Parameters of Parameter Store are pinned if a resource would change otherwise.
@@ -180,11 +191,12 @@ fn properties(template: &Value) -> Map<String, Value> {
 fn changes_resource(change: &ResourceChange, template: &Value) -> bool {
     let changes_property = |detail: &ResourceChangeDetail| {
         let Some(target) = detail.target() else { return false };
+        let property = (change.logical_resource_id().unwrap_or_default(), target.name().unwrap_or_default());
         let is_same = target.before_value().is_some() && target.before_value() == target.after_value();
         target.attribute() == Some(&ResourceAttribute::Properties)
             && detail.evaluation() == Some(&EvaluationType::Static)
             && !is_same
-            && !detail.causing_entity().is_some_and(|cause| is_harmless(template, cause))
+            && !is_no_change(template, property, detail.causing_entity())
     };
     change.action() != Some(&ChangeAction::Modify) || change.details().iter().any(changes_property)
 }

@@ -10,8 +10,9 @@ use super::manifest::MAX_SCHEMA;
 use super::stack_policy;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{Account, RecordKey};
+use crate::resource_types::facts;
 use crate::state::tree::id;
-use crate::template::cloudformation_only::BY_CLOUDFORMATION;
+use crate::template::cloudformation_only::{BY_CLOUDFORMATION, WAIT_CONDITION};
 use crate::template::for_cloudformation::pins::unpinned;
 use crate::template::for_cloudformation::{original, texts};
 use crate::template::{Lookup, LookupResult};
@@ -57,6 +58,7 @@ impl StackDescription {
         let mut adopted = AdoptedStack {
             stack_id: self.stack_id.clone(),
             rollback_triggers: self.rollback_triggers.clone(),
+            keeps_id: uses_stack_id(&self.template),
             ..AdoptedStack::default()
         };
         self.list("", &mut adopted);
@@ -116,6 +118,7 @@ impl StackDescription {
         adopted.resources.extend(own.map(|(logical_id, physical)| (id(path, logical_id), physical.clone())));
         let protected = stack_policy::protected(&self.policy, &self.template);
         adopted.protected.extend(protected.iter().map(|logical_id| id(path, logical_id)));
+        adopted.handles.extend(handles_in_use(&self.template).map(|logical_id| id(path, logical_id)));
         adopted.fetched.extend(self.fetched.clone());
         adopted.texts.extend(texts::outside_ascii(&self.template));
         for (logical_id, nested) in &self.nested {
@@ -134,6 +137,21 @@ impl StackDescription {
         files.insert(file.clone(), template.to_string().into_bytes());
         file
     }
+}
+
+/// Whether the properties of a resource that cdkd manages depend on the `AWS::StackId`.
+fn uses_stack_id(template: &Value) -> bool {
+    let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
+    let mut managed =
+        resources.filter(|it| facts(it["Type"].as_str().unwrap_or_default()).is_passed_over.is_none());
+    managed.any(|resource| resource["Properties"].to_string().contains("AWS::StackId"))
+}
+
+/// Returns the logical ids of the handles at which wait conditions have waited.
+fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
+    let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
+    let conditions = resources.filter(|resource| resource["Type"] == WAIT_CONDITION);
+    conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
 }
 
 /// Returns the files of a cloud assembly with these stacks.
@@ -186,6 +204,12 @@ pub struct AdoptedStack {
     /// The ids of the resources that a stack policy keeps from being replaced or deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<String>,
+    /// Whether the stack of CloudFormation stays as a proxy stack, because resources were built on its `AWS::StackId`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_id: bool,
+    /// The ids of the handles of wait conditions. They remain with these, because CloudFormation cannot give them another one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub handles: BTreeSet<String>,
     /// See [`StackDescription::fetched`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fetched: BTreeMap<String, String>,

@@ -2,7 +2,7 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Prevent updates to stack resources". A policy denies all that it does not allow.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::glob::glob_matches;
 use crate::json::listed;
@@ -31,6 +31,16 @@ pub fn of_owner(present: &str, template: &Value) -> String {
 /// Returns the logical ids of the resources of a template that a policy keeps from being replaced or deleted.
 pub fn protected(policy: &str, template: &Value) -> Vec<String> {
     denied(policy, template, &["Update:Replace", "Update:Delete"])
+}
+
+/// Returns the policy that keeps these resources from being replaced or deleted, and allows all else.
+pub fn protecting(logical_ids: &[&str]) -> String {
+    let resources: Vec<String> = logical_ids.iter().map(|id| format!("LogicalResourceId/{id}")).collect();
+    let policy = json!({ "Statement": [
+        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
+        { "Effect": "Deny", "Action": ["Update:Replace", "Update:Delete"], "Principal": "*", "Resource": resources },
+    ] });
+    policy.to_string()
 }
 
 /// Returns the logical ids of those that it keeps from being changed in place.
@@ -79,8 +89,6 @@ fn matches(patterns: &Value, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::template::for_cloudformation::retained;
 

@@ -108,9 +108,11 @@ impl Engine<'_> {
     /// Adds what only CloudFormation knows about a resource to its state.
     fn complete_adopted(&self, id: &str, state: &mut ResourceState, adoption: Adoption<'_>) {
         state.set_protected(adoption.stack.protected.contains(id));
+        let remains = has_to_remain(state.resource_type(), state.physical_id(), state.properties())
+            || adoption.stack.handles.contains(id);
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(id, warning_of_missing(id, state.resource_type(), state.physical_id()));
-        } else if has_to_remain(state.resource_type(), state.physical_id(), state.properties()) {
+        } else if remains {
             state.set_stack(&adoption.address(id).to_string());
         }
         let mut told = adoption.attributes(id);

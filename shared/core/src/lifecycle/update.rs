@@ -7,7 +7,7 @@ use super::engine::{Engine, finish, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
 use crate::protocol::call::{End, Request};
-use crate::provider::{Fault, ProviderKind, custom};
+use crate::provider::{Fault, ProviderKind, Subject, choose, custom};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
@@ -47,7 +47,7 @@ impl Engine<'_> {
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         if target.by_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await
-        } else if target.by_type.takes_all_properties() {
+        } else if choose(Subject::Existing(state)).takes_all_properties() {
             self.update_custom(target, state).await
         } else if let Some(shared) = self.shared(target, state) {
             Box::pin(self.write_whole(target, state, &shared, Vec::new())).await

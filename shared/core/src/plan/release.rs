@@ -130,6 +130,15 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
     copies.and_then(|copies| serde_json::from_value(copies).ok()).unwrap_or_default()
 }
 
+/// The metadata of the template for the import that has the logical ids of the protected resources.
+const PROTECTED: &str = "cdkd:protected";
+
+/// Returns the resources of a template for an import that a stack policy has to protect. A policy may name no others.
+pub fn protected_resources(template: &Value) -> Vec<&str> {
+    let protected = template["Metadata"][PROTECTED].as_array().into_iter().flatten();
+    protected.filter_map(Value::as_str).filter(|id| template["Resources"].get(id).is_some()).collect()
+}
+
 /// Returns the inline policies of a resource.
 fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
     let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
@@ -346,7 +355,12 @@ fn hand_back(
         |id: &String| (id.clone(), record.resource(id).map(|state| state.dependencies()).unwrap_or_default());
     let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
     deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
-    let template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
+    let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
+    let protected = record.resources().filter(|(_, state)| state.is_protected());
+    let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id).collect();
+    if !protected.is_empty() {
+        template["Metadata"][PROTECTED] = json!(protected);
+    }
     Ok(HandBack { key: key.clone(), name, template, imported, anew })
 }
 

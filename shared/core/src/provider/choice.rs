@@ -59,7 +59,8 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
         Subject::Call(_, call) if call.operation == Operation::Create => (call.type_name, None),
         Subject::Call(_, call) => (call.type_name, call.state),
     };
-    if schema::is_custom(type_name) {
+    let is_in_stack = state.is_some_and(|state| state.stack().is_some());
+    if schema::is_custom(type_name) && !is_in_stack {
         return ProviderKind::Custom;
     }
     let (needs_stack, otherwise) = match subject {
@@ -83,7 +84,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
             (is_needed(type_name, &desired), provider)
         }
     };
-    if needs_stack || state.is_some_and(|state| state.stack().is_some()) {
+    if needs_stack || is_in_stack {
         ProviderKind::SingleResourceStack
     } else if services::is_only_way(type_name) {
         ProviderKind::Service

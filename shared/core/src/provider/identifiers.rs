@@ -47,7 +47,7 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(String, String)> {
     let stack = state.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
         let known = match stack {
-            Some(_) if single_resource_stack::handle(type_name, properties).is_some() => None,
+            Some(_) if single_resource_stack::is_in_stack_of_handle(state) => None,
             Some(stack) => Some(vec![stack.to_owned()]),
             // The command line tool has made it.
             None => deletes::identifiers(type_name, physical_id, properties),

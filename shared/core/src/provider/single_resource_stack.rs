@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use super::identifiers;
 use crate::error::{Code, Error, Result};
 use crate::name::StackName;
+use crate::references::remains::Address;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, patched};
 use crate::services::{self, deletes};
@@ -50,6 +51,8 @@ pub fn check_limits(type_name: &str, desired: &Value) -> Result<()> {
 pub const REFERENCE: &str = "Reference";
 /// The output with what `Ref` returns for a wait condition, which may be in the stack of its handle.
 const CONDITION: &str = "ConditionReference";
+/// How the outputs with the attributes of a custom resource begin.
+const DATA: &str = "Data0";
 /// The identifiers that schemas have for types without handlers. CloudFormation has no such attributes.
 const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
 
@@ -66,6 +69,11 @@ pub fn is_made_by_cloudformation(type_name: &str) -> bool {
 /// of the condition, so the condition is added to the stack of the handle, and is deleted with it.
 pub fn handle<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
     if type_name == WAIT_CONDITION { properties["Handle"].as_str() } else { None }
+}
+
+/// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle.
+pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
+    handle(state.resource_type(), state.properties()).is_some() && Address::of(state).is_none()
 }
 
 /// Adds a wait condition to the template of its handle. `mark` tells it from an earlier one, because CloudFormation cannot
@@ -115,6 +123,13 @@ pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) ->
 pub fn has_to_remain(type_name: &str, physical_id: &str, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
         || services::is_only_way(type_name)
+        || facts(type_name).is_created_once
+        || has_macro(properties)
+}
+
+/// Whether a macro of CloudFormation makes a nested stack for a resource with these properties.
+pub fn has_macro(properties: &Value) -> bool {
+    properties[TRANSFORM].as_str().is_some_and(cloudformation_only::is_supported_macro)
 }
 
 /// Returns the name of the stack that instances know for a resource with these properties.
@@ -157,7 +172,14 @@ pub fn template(
 ) -> Value {
     let logical_id = id_in_stack(logical_id, state);
     let mut outputs = Map::new();
-    outputs.insert(reference_output(&schema.type_name).to_owned(), json!({ "Value": { "Ref": logical_id } }));
+    // The physical id of such a type is a credential.
+    if facts(&schema.type_name).parent_of_credential.is_none() {
+        let reference = json!({ "Value": { "Ref": logical_id } });
+        outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
+    }
+    for name in data_in_use(state) {
+        outputs.insert(format!("{DATA}{name}"), json!({ "Value": { "Fn::GetAtt": [logical_id, name] } }));
+    }
     let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
     let mut resources = Map::new();
     for (name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
@@ -196,6 +218,18 @@ pub fn template(
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);
     template
+}
+
+/// Returns the attributes of a custom resource that CloudFormation has told before, so that they are no secrets.
+fn data_in_use(state: &ResourceState) -> Vec<String> {
+    if !schema::is_custom(state.resource_type()) {
+        return Vec::new();
+    }
+    let is_told = |(name, value): &(String, Value)| {
+        name.chars().all(|letter| letter.is_ascii_alphanumeric())
+            && value.as_str().is_some_and(|it| it != MASK)
+    };
+    state.attributes().into_iter().filter(is_told).map(|(name, _)| name).collect()
 }
 
 /// Returns the ARN of the nested stack that CloudFormation has made of a resource. Its outputs are attributes of the resource.
@@ -339,7 +373,9 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
         };
         Some((name, value))
     };
-    attributes.filter_map(read).collect()
+    let data =
+        outputs.iter().filter_map(|(name, value)| Some((name.strip_prefix(DATA)?.to_owned(), value.clone())));
+    attributes.filter_map(read).chain(data).collect()
 }
 
 #[cfg(test)]

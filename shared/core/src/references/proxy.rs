@@ -29,6 +29,8 @@ pub(super) const HOW_TO_END: &str = "the metadata `cdkd:proxy-stack` with `expor
 const MARK: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.
 const PLACEHOLDER: &str = "CdkdProxy";
+/// The metadata of that resource for [`Proxy::keeps_id`]. CloudFormation would ignore a change of the template's own metadata.
+const KEEPS_ID: &str = "cdkd:keeps-id";
 
 /// What a deploy does with the proxy stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +118,8 @@ pub struct Proxy {
     pub outputs: BTreeMap<String, ProxyOutput>,
     /// The names of the exports that the stack imports.
     pub imports: BTreeSet<String>,
+    /// Whether resources were built on the `AWS::StackId` of this stack. A release into another stack would change or replace them.
+    pub keeps_id: bool,
 }
 
 /// Returns the state prefix of the installation to which a proxy stack belongs, also while it is given back to CloudFormation.
@@ -144,7 +148,8 @@ pub fn output_of_import(export: &str) -> String {
 
 impl Proxy {
     pub fn of_template(template: &Value) -> Self {
-        let mut proxy = Self::default();
+        let keeps_id = template["Resources"][PLACEHOLDER]["Metadata"][KEEPS_ID] == true;
+        let mut proxy = Self { keeps_id, ..Self::default() };
         for (key, output) in template["Outputs"].as_object().into_iter().flatten() {
             let export = output["Export"]["Name"].as_str().map(str::to_owned);
             if let Some(value) = output["Value"].as_str() {
@@ -162,6 +167,9 @@ impl Proxy {
             "Metadata": { MARK: prefix },
             "Resources": { PLACEHOLDER: { "Type": "AWS::CloudFormation::WaitConditionHandle" } },
         });
+        if self.keeps_id {
+            template["Resources"][PLACEHOLDER]["Metadata"] = json!({ KEEPS_ID: true });
+        }
         for (key, ProxyOutput { value, export }) in &self.outputs {
             template["Outputs"][key] = json!({ "Value": value });
             if let Some(name) = export {
@@ -186,7 +194,7 @@ impl Proxy {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.outputs.is_empty() && self.imports.is_empty()
+        self.outputs.is_empty() && self.imports.is_empty() && !self.keeps_id
     }
 
     /// Returns the exports, each with the name of its output and its value.
@@ -257,7 +265,7 @@ impl Proxy {
                 outputs.entry(key).or_insert(ProxyOutput { value, export: None });
             }
         }
-        Self { outputs, imports: self.imports.clone() }.with_read_outputs(plan, records)
+        Self { outputs, ..self.clone() }.with_read_outputs(plan, records)
     }
 
     /// Returns the content after a rollback. Without a revision that says so, nothing of the records is published: another tool may have

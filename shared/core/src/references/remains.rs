@@ -8,10 +8,14 @@ use serde_json::{Map, Value, json};
 use super::extract::digest;
 use crate::error::{Code, Error, Result};
 use crate::state::ResourceState;
+use crate::template::cloudformation_only::TRANSFORM;
+use crate::template::for_cloudformation::macros;
 use crate::value::MASK;
 
 /// The metadata of a resource that says to which remaining one it belongs, and which call has written it last.
 const MARK: &str = "cdkd:remains";
+/// The metadata of a template for an import that has the remaining resources as they were written, as a text.
+const WRITTEN: &str = "cdkd:remains";
 /// How the names of the outputs with attributes begin.
 const OUTPUTS: &str = "CdkdRemains";
 
@@ -60,6 +64,9 @@ pub struct Remains {
 
 impl Remains {
     pub fn of_template(template: &Value) -> Self {
+        let written: Option<Value> =
+            template["Metadata"][WRITTEN].as_str().and_then(|text| text.parse().ok());
+        let template = written.as_ref().unwrap_or(template);
         let section = |name: &str| template[name].as_object().cloned().unwrap_or_default();
         let mut remains = Self { resources: section("Resources"), outputs: section("Outputs") };
         remains.resources.retain(|_, resource| is_remaining(resource));
@@ -97,7 +104,8 @@ impl Remains {
             if let Some(policy) = state.update_replace_policy() {
                 resource["UpdateReplacePolicy"] = json!(policy);
             }
-            remains.insert(logical_id, &json!({ "Resources": { logical_id: resource } }), "");
+            let own = json!({ TRANSFORM: template[TRANSFORM], "Resources": { logical_id: resource } });
+            remains.insert(logical_id, &own, "");
         }
         Ok(remains)
     }
@@ -117,6 +125,40 @@ impl Remains {
                 template[section][name] = value.clone();
             }
         }
+        for name in self.resources.values().filter_map(macro_of) {
+            macros::declare(&mut template, name);
+        }
+        template
+    }
+
+    pub fn has_macros(&self) -> bool {
+        self.resources.values().any(|resource| macro_of(resource).is_some())
+    }
+
+    /// Whether a macro has made a function for a resource.
+    pub fn has_macro_for(&self, logical_id: &str) -> bool {
+        self.resources.get(logical_id).and_then(macro_of).is_some()
+    }
+
+    /// Does the same as [`Self::add_to`] for an import. That may change no other resource, and a macro would. So the resources are
+    /// as in the `processed` template that the stack has.
+    pub fn add_to_import(&self, template: Value, processed: &Value) -> Value {
+        let mut template = self.add_to(template);
+        if !self.has_macros() {
+            return template;
+        }
+        for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
+            let is_made =
+                |owner: &String| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource);
+            let is_imported = template["Resources"].get(id).is_some() && !self.has(id);
+            if self.has(id) || !is_imported && self.resources.keys().any(is_made) {
+                template["Resources"][id] = resource.clone();
+            }
+        }
+        template["Metadata"][WRITTEN] = self.add_to(json!({})).to_string().into();
+        if let Some(sections) = template.as_object_mut() {
+            sections.shift_remove(TRANSFORM);
+        }
         template
     }
 
@@ -126,6 +168,9 @@ impl Remains {
         for (name, resource) in template["Resources"].as_object().into_iter().flatten() {
             let mut resource = resource.clone();
             resource["Metadata"] = json!({ MARK: { "of": logical_id, "call": call } });
+            if let Some(needed) = macros::needed_by(&resource, template) {
+                resource["Metadata"][MARK]["macro"] = json!(needed);
+            }
             if name == logical_id {
                 resource["DeletionPolicy"] = json!("Retain");
             }
@@ -159,6 +204,10 @@ impl Remains {
         self.resources.retain(|_, resource| resource["Metadata"][MARK]["of"] != logical_id);
         self.outputs.retain(|name, _| !name.starts_with(&prefix));
     }
+}
+
+fn macro_of(resource: &Value) -> Option<&str> {
+    resource["Metadata"][MARK]["macro"].as_str()
 }
 
 fn is_literal(expression: &Value) -> bool {
@@ -206,6 +255,23 @@ mod tests {
         assert!(is_proxy(&template) && Proxy::of_template(&template).is_empty());
         assert_eq!(Remains::of_template(&template), remains);
         assert_eq!(cluster(json!({ "Subnets": MASK })).unwrap_err().code(), Code::CannotAdopt);
+    }
+
+    #[test]
+    fn a_macro_runs_in_each_update_but_not_in_an_import() {
+        let application = json!({ "Type": "AWS::Serverless::Application", "Properties": { "Location": {} } });
+        let own = json!({ "Transform": "AWS::Serverless-2016-10-31", "Resources": { "Turn": application } });
+        let mut remains = Remains::default();
+        remains.insert("Turn", &own, "call-1");
+        assert_eq!(remains.add_to(json!({}))["Transform"], own["Transform"]);
+
+        let processed = json!({ "Resources": { "Turn": { "Type": "AWS::CloudFormation::Stack" } } });
+        let of_import = remains.add_to_import(json!({}), &processed);
+        assert_eq!(
+            (&of_import["Transform"], &of_import["Resources"]),
+            (&Value::Null, &processed["Resources"])
+        );
+        assert_eq!(Remains::of_template(&of_import), remains);
     }
 
     #[test]

@@ -83,6 +83,8 @@ pub struct Record {
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     /// In a root, the outputs that the proxy stack has beside its exports, because stacks of CloudFormation may read them.
     pub(super) proxy_outputs: List<String>,
+    /// In a root, whether an adoption has left a proxy stack, so that a release brings back the same `AWS::StackId`.
+    pub(super) proxy_keeps_id: Field<bool>,
     #[serde(deserialize_with = "Field::strict")]
     pending_deletes: List<StoredDelete>,
     deploy: Field<Verbatim<Deploy>>,
@@ -241,6 +243,7 @@ impl Record {
             depends_on: Field::Absent,
             proxy_stack: Field::Absent,
             proxy_outputs: Field::Absent,
+            proxy_keeps_id: Field::Absent,
             pending_deletes: Field::Absent,
             deploy: Field::Absent,
             destroying: Field::Absent,

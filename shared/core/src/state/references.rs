@@ -328,6 +328,15 @@ impl Record {
         self.proxy_outputs.set_items(names);
     }
 
+    /// Whether a proxy stack stays only so that the stack keeps its `AWS::StackId`. Deploys have nothing to do there.
+    pub fn proxy_keeps_id(&self) -> bool {
+        self.proxy_keeps_id.get() == Some(&true)
+    }
+
+    pub fn note_proxy_keeps_id(&mut self) {
+        self.proxy_keeps_id.set(Some(true));
+    }
+
     /// Whether the value of an output contains a secret, or a mask in the place of one.
     pub fn is_secret_output(&self, name: &str) -> bool {
         let Some(value) = self.outputs.get().and_then(|outputs| outputs.get(name)) else { return false };

@@ -54,12 +54,12 @@ pub fn is_for_macro(property: &str) -> bool {
 }
 
 /// Whether a single-resource stack can have a macro.
-pub(super) fn is_supported_macro(name: &str) -> bool {
+pub fn is_supported_macro(name: &str) -> bool {
     macros().any(|(_, prefix)| name.starts_with(prefix))
 }
 
 /// Returns the property for which a resource needs a macro, and how the names of its versions begin.
-fn needed_macro(type_name: &str, properties: &Value) -> Option<(&'static str, &'static str)> {
+pub(super) fn needed_macro(type_name: &str, properties: &Value) -> Option<(&'static str, &'static str)> {
     facts(type_name).needed_macro.filter(|(property, _)| properties.get(property).is_some())
 }
 

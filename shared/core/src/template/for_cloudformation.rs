@@ -1,5 +1,6 @@
 //! Templates that cdkd gives to CloudFormation.
 
+pub mod macros;
 pub mod pins;
 pub mod probes;
 pub mod texts;
@@ -48,6 +49,14 @@ pub fn is_retained(template: &Value) -> bool {
 pub fn is_being_adopted(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
     resources.any(|resource| resource["Metadata"][MARK].is_object())
+}
+
+/// Whether a change set for a template lists a property although its value stays the same. `cause` is what it names as the reason.
+pub fn is_no_change(template: &Value, (logical_id, property): (&str, &str), cause: Option<&str>) -> bool {
+    // A question mark may stand for a lost letter, and that change would hide behind the other.
+    let may_be_garbled = template["Resources"][logical_id]["Properties"][property].to_string().contains('?');
+    let has_harmless_cause = cause.is_some_and(|cause| pins::is_harmless(template, cause));
+    has_harmless_cause && !may_be_garbled || macros::is_new_address(template, logical_id, property)
 }
 
 /// What protects a stack of CloudFormation. An adoption changes it, and keeps it in the template so that it can be put back.

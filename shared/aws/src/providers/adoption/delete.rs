@@ -21,8 +21,9 @@ use super::{StackProgress, describe, kept, managed_again, of_sdk, status, templa
 use crate::references::cloudformation::{CloudFormation, TemplateSource};
 
 impl CloudFormation {
-    /// Deletes a stack, which retains its resources, also its nested stacks. With `kept_outputs`, or with resources that
-    /// remain, it becomes a proxy stack instead. `record` is that of the root, and `updated` has the stacks that this invocation has updated.
+    /// Deletes a stack, which retains its resources, also its nested stacks. With `kept_outputs`, with resources that
+    /// remain, or with an id that has to stay, it becomes a proxy stack instead. `record` is that of the root, and `updated` has the
+    /// stacks that this invocation has updated.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
@@ -68,7 +69,8 @@ impl CloudFormation {
         // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
         // (<https://github.com/aws/aws-cdk/issues/604>).
         let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
-        let mut proxy = kept(&stack, kept_outputs);
+        let keeps_id = record.proxy_keeps_id() && record.deploy().is_some_and(|it| it.stack_id == stack_id);
+        let mut proxy = Proxy { keeps_id, ..kept(&stack, kept_outputs) };
         let leaving = stack
             .outputs()
             .iter()

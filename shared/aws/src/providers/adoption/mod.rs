@@ -2,6 +2,7 @@
 //!
 //! Source: AWS CloudFormation API Reference.
 
+mod check;
 mod delete;
 mod retain;
 mod update;
@@ -26,8 +27,8 @@ use cdkd_core::references::scan::{Consumer, Scan};
 use cdkd_core::resource_types::facts;
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::state::tree::NESTED;
-use cdkd_core::template::cloudformation_only::find_resource_with_macro;
-use cdkd_core::template::for_cloudformation::{StackProtection, pins, probes};
+use cdkd_core::template::cloudformation_only::APPLICATION;
+use cdkd_core::template::for_cloudformation::{StackProtection, macros, pins, probes};
 use cdkd_core::template::yaml;
 use cdkd_core::{Code, Error, Result};
 use futures::future::LocalBoxFuture;
@@ -244,9 +245,8 @@ fn triggers_of(configuration: &RollbackConfiguration) -> Option<RollbackTriggers
 fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
     Box::pin(async move {
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
-        refuse_nested_stacks_of_macros(&client, &stack_id).await?;
         let template = template(&client, &stack_id).await?;
-        let listed = resources(&client, &stack_id).await?;
+        let listed = resources(&client, &stack_id, &template).await?;
         let policy = stack_policy::of_owner(&policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::of_template(&template).termination_protection;
@@ -334,13 +334,23 @@ fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", StackStatus::as_str)
 }
 
-async fn resources(client: &Client, stack_id: &str) -> Result<Vec<StackResourceSummary>> {
+/// Returns the resources of a stack that its [`template`] has.
+async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<Vec<StackResourceSummary>> {
     let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
     let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;
     let mut listed =
         listed.map_err(|error| of_sdk(&error, &format!("list the resources of `{stack_id}`")))?;
+    let declared = |it: &StackResourceSummary| {
+        &template["Resources"][it.logical_resource_id().unwrap_or_default()]["Type"]
+    };
     // CloudFormation may also list what it has deleted.
     listed.retain(|it| it.resource_status().is_none_or(|status| !status.as_str().starts_with("DELETE_")));
+    listed.retain(|it| it.resource_type() != Some(NESTED) || !declared(it).is_null());
+    for resource in &mut listed {
+        if declared(resource) == APPLICATION {
+            resource.resource_type = Some(APPLICATION.to_owned());
+        }
+    }
     Ok(listed)
 }
 
@@ -359,25 +369,21 @@ async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
     }
 }
 
-/// Refuses a stack with nested stacks that macros have made. The templates of the app do not have these.
-async fn refuse_nested_stacks_of_macros(client: &Client, stack_id: &str) -> Result<()> {
-    let written = parsed(template_text(client, stack_id, TemplateStage::Original).await?).unwrap_or_default();
-    let Some(name) = find_resource_with_macro(&written) else { return Ok(()) };
-    let message = format!("CloudFormation has made a nested stack for `{name}` in `{stack_id}` with a macro");
-    Err(Error::new(Code::CannotAdopt, message).hint(
-        "remove it from the app, such as the rotation of a secret, and deploy it with `cdk deploy`; add it again once cdkd has the stack",
-    ))
-}
-
 async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) -> Result<String> {
     let found = client.get_template().stack_name(stack_id).template_stage(stage).send().await;
     let found = found.map_err(|error| of_sdk(&error, &format!("read the template of `{stack_id}`")))?;
     Ok(found.template_body.unwrap_or_default())
 }
 
+/// Returns the processed template of a stack, without the nested stacks that [macros] have made.
 async fn template(client: &Client, stack_id: &str) -> Result<Value> {
-    parsed(template_text(client, stack_id, TemplateStage::Processed).await?)
-        .map_err(|why| Error::new(Code::CannotAdopt, format!("`{stack_id}` cannot be taken over: {why}")))
+    let processed = parsed(template_text(client, stack_id, TemplateStage::Processed).await?)
+        .map_err(|why| Error::new(Code::CannotAdopt, format!("`{stack_id}` cannot be taken over: {why}")))?;
+    if !macros::has_nested_stacks(&processed) {
+        return Ok(processed);
+    }
+    let written = parsed(template_text(client, stack_id, TemplateStage::Original).await?);
+    Ok(macros::unexpanded(processed, &written.unwrap_or_default()))
 }
 
 /// Parses a template in JSON or YAML. CloudFormation returns it as it was written.

@@ -89,7 +89,8 @@ impl<'r> Retention<'r> {
             {
                 return Ok(StackProgress::UnderWay);
             }
-            waiting.extend(nested(&resources(client, &stack_id).await?).map(|(_, id)| id.to_owned()));
+            waiting
+                .extend(nested(&resources(client, &stack_id, &template).await?).map(|(_, id)| id.to_owned()));
             finished.push(stack_id);
         }
         for stack_id in finished {

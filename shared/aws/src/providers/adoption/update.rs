@@ -13,7 +13,7 @@ use aws_sdk_cloudformation::types::{
 };
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::run::Run;
-use cdkd_core::template::for_cloudformation::{pins, retained, texts};
+use cdkd_core::template::for_cloudformation::{is_no_change, pins, retained, texts};
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 
@@ -73,7 +73,7 @@ impl Update<'_> {
     /// # Errors
     /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
     pub async fn begin(&self, template: &Value) -> Result<Option<Refusal>> {
-        self.check_nested_stacks().await?;
+        self.check_nested_stacks(template).await?;
         let first = self.preview(template).await?;
         if let Preview::Harmless { change_set, is_empty: false } = &first
             && stack_policy::frozen(&policy(self.client, self.id()).await?, template).is_empty()
@@ -82,9 +82,7 @@ impl Update<'_> {
             return execute.send().await.map(|_| None).map_err(|error| of_sdk(&error, &self.doing()));
         }
         let (template, preview) = if let Preview::Changes(_) = first {
-            let values = fetched(self.stack, template);
-            let values = values.filter_map(|(it, value)| Some((it.parameter_key.clone()?, value))).collect();
-            let pinned = pins::pinned(template, &values);
+            let pinned = self.pinned(template);
             let second = self.preview(&pinned).await?;
             (pinned, second)
         } else {
@@ -98,37 +96,58 @@ impl Update<'_> {
         self.update_directly(&template).await
     }
 
-    /// An update of a parent updates its nested stacks, with the templates that they had before an adoption.
-    async fn check_nested_stacks(&self) -> Result<()> {
-        let mut ids = vec![self.id().to_owned()];
-        let mut visited = 0;
-        while let Some(id) = ids.get(visited) {
-            let inside = resources(self.client, id).await?;
-            ids.extend(nested(&inside).map(|(_, id)| id.to_owned()));
-            visited += 1;
-        }
-        let checks = ids.iter().skip(1).map(|id| async move {
-            let Some(child) = describe(self.client, id).await? else { return Ok(()) };
-            Update { stack: &child, ..*self }.check_as_nested().await
-        });
-        try_concurrently(IN_FLIGHT, checks).await.map(drop)
+    /// Returns a template in which the parameters of Parameter Store keep the values that were deployed.
+    fn pinned(&self, template: &Value) -> Value {
+        let values = fetched(self.stack, template);
+        let values = values.filter_map(|(it, value)| Some((it.parameter_key.clone()?, value))).collect();
+        pins::pinned(template, &values)
     }
 
-    async fn check_as_nested(&self) -> Result<()> {
+    /// Returns the template of the stack with the letters that CloudFormation does not return.
+    async fn restored_template(&self) -> Result<Value> {
         let mut template = template(self.client, self.id()).await?;
         texts::restore(&mut template, self.texts);
-        let present = policy(self.client, self.id()).await?;
-        let of_owner = stack_policy::of_owner(&present, &template);
-        if of_owner != present {
-            // The stack is about to lose the metadata that has this policy.
-            set_policy(self.client, self.id(), if of_owner.is_empty() { ALLOW_ALL } else { &of_owner })
-                .await?;
+        Ok(template)
+    }
+
+    /// Fails as [`Self::begin`] would for the stack itself, but changes nothing.
+    pub async fn check_as_root(&self) -> Result<()> {
+        let template = retained(&self.restored_template().await?);
+        match self.preview(&template).await? {
+            Preview::Changes(_) => self.accept(self.preview(&self.pinned(&template)).await?).await,
+            preview => self.accept(preview).await,
         }
-        match self.preview(&retained(&pins::unpinned(&template))).await? {
+    }
+
+    /// An update of a parent updates its nested stacks, with the templates that they had before an adoption.
+    pub async fn check_as_nested(&self) -> Result<()> {
+        let template = retained(&pins::unpinned(&self.restored_template().await?));
+        self.accept(self.preview(&template).await?).await
+    }
+
+    async fn accept(&self, preview: Preview) -> Result<()> {
+        match preview {
             Preview::Harmless { change_set, .. } => self.discard(&change_set).await,
             Preview::Changes(changed) => Err(self.would_change(&changed)),
             Preview::Refused(refusal) => Err(self.refused(&refusal)),
         }
+    }
+
+    async fn check_nested_stacks(&self, of_parent: &Value) -> Result<()> {
+        let mut waiting = vec![(self.id().to_owned(), of_parent.clone())];
+        let mut children = Vec::new();
+        while let Some((id, of_parent)) = waiting.pop() {
+            for (_, id) in nested(&resources(self.client, &id, &of_parent).await?) {
+                let Some(child) = describe(self.client, id).await? else { continue };
+                let template = template(self.client, id).await?;
+                restore_policy(self.client, id, &template).await?;
+                waiting.push((id.to_owned(), template));
+                children.push(child);
+            }
+        }
+        let checks =
+            children.iter().map(|stack| async move { Update { stack, ..*self }.check_as_nested().await });
+        try_concurrently(IN_FLIGHT, checks).await.map(drop)
     }
 
     /// Unlike a change set, this overrides a stack policy that forbids even new metadata, and lets nothing be replaced.
@@ -218,6 +237,16 @@ impl Update<'_> {
     }
 }
 
+/// Gives a nested stack the policy of its owner, before it loses the metadata that has this policy.
+async fn restore_policy(client: &Client, stack_id: &str, template: &Value) -> Result<()> {
+    let present = policy(client, stack_id).await?;
+    let of_owner = stack_policy::of_owner(&present, template);
+    if of_owner == present {
+        return Ok(());
+    }
+    set_policy(client, stack_id, if of_owner.is_empty() { ALLOW_ALL } else { &of_owner }).await
+}
+
 /// Waits for a change set, and returns what it would change.
 async fn changes(
     client: &Client,
@@ -260,9 +289,7 @@ fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> 
     let certain = change.details().iter().filter(|it| it.evaluation() == Some(&EvaluationType::Static));
     let is_explained = |detail: &&ResourceChangeDetail| {
         let name = detail.target().and_then(|target| target.name()).unwrap_or_default();
-        // A question mark may stand for a lost letter, and that change would hide behind the other.
-        let may_be_garbled = template["Resources"][id]["Properties"][name].to_string().contains('?');
-        !may_be_garbled && detail.causing_entity().is_some_and(|cause| pins::is_harmless(template, cause))
+        is_no_change(template, (id, name), detail.causing_entity())
     };
     let targets = certain.filter(|detail| !is_explained(detail)).filter_map(|detail| detail.target());
     let is_value = |attribute: &ResourceAttribute| {

@@ -20,8 +20,11 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
         if let Some(attributes) = attributes.filter(|_| in_stack) {
             let mut attributes = attributes.clone();
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
-            state.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
-            state.set_attributes(attributes);
+            // No output has a credential, and an update does not change it.
+            if facts(state.resource_type()).parent_of_credential.is_none() {
+                state.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
+                state.set_attributes(attributes);
+            }
             state.set_stack(identifier);
         } else if intent.part.is_empty() {
             if let Some(attributes) = attributes {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::run::document;
 use crate::template::for_cloudformation::probes::Probe;
 use crate::value::MASK;
@@ -22,6 +22,9 @@ pub struct Survey {
     /// The [texts](crate::template::for_cloudformation::texts) of the templates with letters outside ASCII.
     pub texts: Vec<String>,
     pub warnings: Vec<String>,
+    /// What speaks against the adoption. The next step adds what only CloudFormation can tell, and fails with all of it.
+    #[serde(default)]
+    pub obstacles: Vec<Cause>,
 }
 
 document!(Survey, "survey.json", execution);

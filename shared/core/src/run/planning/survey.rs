@@ -200,7 +200,6 @@ impl<'d> StackSurvey<'d> {
             let of_stack = survey.attributes.entry(self.adopted.stack_id_at(path).to_owned()).or_default();
             of_stack.push(UsedAttribute { logical_id: logical_id.to_owned(), name, is_secret });
         }
-        survey.texts.extend(self.adopted.texts.iter().cloned());
         Error::all(errors)
     }
 

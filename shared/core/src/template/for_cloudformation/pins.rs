@@ -17,7 +17,7 @@ pub fn is_pin(name: &str) -> bool {
 
 /// Whether a change set lists a property only because it refers to a pin, or to another resource. That resource is listed too if it
 /// really changes. `cause` is the name of a parameter, or a logical id with or without an attribute.
-pub fn is_harmless(template: &Value, cause: &str) -> bool {
+pub(super) fn is_harmless(template: &Value, cause: &str) -> bool {
     is_pin(cause) || cause.split('.').next().is_some_and(|id| template["Resources"].get(id).is_some())
 }
 

@@ -1,0 +1,88 @@
+//! Resources for which a macro of AWS makes a nested stack, such as the rotation of a secret.
+//!
+//! The processed template of such a stack cannot be deployed again, because the address of the nested template expires
+//! (AWS Serverless Application Repository API Reference, `CreateCloudFormationTemplate`). So these resources stay as they were
+//! written, and the macros run in each update.
+
+use serde_json::{Map, Value, json};
+
+use crate::json::listed;
+use crate::state::tree::NESTED;
+use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro};
+
+/// Returns the name of the macro that a resource needs, among those that its template declares.
+pub fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
+    let (_, prefix) = needed_macro(resource["Type"].as_str()?, &resource["Properties"])?;
+    let mut declared = listed(&template[TRANSFORM]).iter().filter_map(Value::as_str);
+    declared.find(|name| name.starts_with(prefix))
+}
+
+/// Adds a macro to those that a template declares.
+pub fn declare(template: &mut Value, name: &str) {
+    let declared = template.get(TRANSFORM).map(listed).unwrap_or_default();
+    let mut declared = declared.to_vec();
+    if !declared.contains(&json!(name)) {
+        declared.push(json!(name));
+    }
+    template[TRANSFORM] = if declared.len() == 1 { json!(name) } else { json!(declared) };
+}
+
+/// Whether a resource of a processed template is the nested stack that a macro has made for the resource `owner`.
+pub fn is_made_for(owner: &str, logical_id: &str, resource: &Value) -> bool {
+    resource["Type"] == NESTED && logical_id.starts_with(owner)
+}
+
+/// Returns a processed template in which these resources are as in the `written` one.
+pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
+    for (owner, resource) in written["Resources"].as_object().into_iter().flatten() {
+        let Some(name) = needed_by(resource, written) else { continue };
+        declare(&mut processed, name);
+        let Some(resources) = processed["Resources"].as_object_mut() else { continue };
+        resources.retain(|id, made| written["Resources"].get(id).is_some() || !is_made_for(owner, id, made));
+        resources.insert(owner.clone(), resource.clone());
+    }
+    processed
+}
+
+/// Whether a change set lists a property only because a macro has made another address for the same nested template.
+pub fn is_new_address(template: &Value, logical_id: &str, property: &str) -> bool {
+    let is_made = template["Resources"].get(logical_id).is_none_or(|it| it["Type"] == APPLICATION);
+    is_made && property == "TemplateURL"
+}
+
+/// Whether a template has nested stacks, which macros may have made.
+pub fn has_nested_stacks(processed: &Value) -> bool {
+    let mut resources = processed["Resources"].as_object().into_iter().flat_map(Map::values);
+    resources.any(|resource| resource["Type"] == NESTED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_makes_a_nested_stack_is_taken_from_the_written_template() {
+        let nested = json!({ "Type": NESTED });
+        let schedule = json!({ "Type": "AWS::SecretsManager::RotationSchedule", "Properties": { "HostedRotationLambda": {} } });
+        let written = json!({
+            "Transform": ["AWS::Serverless-2016-10-31", "AWS::SecretsManager-2024-09-16"],
+            "Resources": { "Turn": schedule, "TurnTable": nested, "Api": { "Type": "AWS::Serverless::Function" } },
+        });
+        let function = json!({ "Type": "AWS::Lambda::Function" });
+        let processed = json!({ "Resources": {
+            "Turn": { "Type": "AWS::SecretsManager::RotationSchedule" },
+            "TurnHostedRotationLambda": nested,
+            "TurnTable": nested,
+            "Api": function,
+        } });
+        let template = unexpanded(processed, &written);
+        let resources = json!({ "Turn": schedule, "TurnTable": nested, "Api": function });
+        assert_eq!(
+            template,
+            json!({ "Transform": "AWS::SecretsManager-2024-09-16", "Resources": resources })
+        );
+        assert!(is_new_address(&template, "TurnHostedRotationLambda", "TemplateURL"));
+        assert!(!is_new_address(&template, "TurnHostedRotationLambda", "Parameters"));
+        assert!(!is_new_address(&template, "TurnTable", "TemplateURL"));
+    }
+}

@@ -1,0 +1,235 @@
+//! What remains with CloudFormation after an adoption, so that the stack can go back.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{Stack, World, setting, world};
+use cdkd_test_support::{Json, Query};
+use serde_json::{Value, json};
+
+use crate::adopt::{adopt, settled};
+use crate::adopt_production::{
+    ask, attribute, create, id_in_cloudformation, lookup, role, template_of, value,
+};
+use crate::release::release;
+
+pub(crate) fn take_over(world: &World, name: &str) {
+    let run = adopt(world, &[name]);
+    assert_eq!(run.word(), "deployed", "{}", run.outcome);
+}
+
+pub(crate) fn give_back(world: &World, name: &str) {
+    let (succeeded, said) = release(world, &[name, "--yes"]);
+    assert!(succeeded, "{said}");
+}
+
+fn checks(targets: &[(&str, &str)]) -> Value {
+    let mut resources = json!({ "Jobs": { "Type": "AWS::SQS::Queue" } });
+    for (logical_id, target) in targets {
+        let target = json!({ "Fn::Sub": format!("${{Jobs.QueueName}}/{target}") });
+        resources[*logical_id] =
+            json!({ "Type": "Acme::Monitoring::Check", "Properties": { "Target": target } });
+        resources[format!("{logical_id}Report")] = setting(&attribute(logical_id, "ReportUrl"));
+    }
+    json!({ "Resources": resources })
+}
+
+#[test]
+fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() {
+    let (world, name) = (world(), "AdoptPrivate");
+    create(&world, name, &checks(&[("A", "1"), ("B", "1"), ("C", "1")]));
+    let first = id_in_cloudformation(&world, name, "A");
+    let run = adopt(&world, &[name]);
+    assert_eq!(run.word(), "deployed", "{}", run.outcome);
+    let remaining = template_of(&world, name)["Resources"].take();
+    assert_eq!(remaining.as_object().unwrap().keys().collect::<Vec<_>>(), ["CdkdProxy", "A", "B", "C"]);
+    let deploy = |targets: &[(&str, &str)]| world.deploy(Stack::new(name, &checks(targets)));
+    assert_eq!(deploy(&[("A", "1"), ("B", "1"), ("C", "1")]).word(), "unchanged");
+
+    deploy(&[("A", "2"), ("B", "2")]);
+    let resources = template_of(&world, name)["Resources"].take();
+    for logical_id in ["A", "B"] {
+        assert!(
+            resources[logical_id]["Properties"]["Target"].as_str().unwrap().ends_with("/2"),
+            "{resources}"
+        );
+    }
+    assert!(resources["C"].is_null(), "{resources}");
+    assert_eq!(
+        (id_in_cloudformation(&world, name, "A"), world.physical_id(name, "A")),
+        (first.clone(), first.clone())
+    );
+    assert_eq!(value(&world, name, "AReport"), format!("https://checks.example.com/{first}"));
+
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(succeeded, "{said}");
+    assert_eq!(template_of(&world, name), checks(&[("A", "2"), ("B", "2")]));
+    assert_eq!(id_in_cloudformation(&world, name, "A"), first);
+    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    world.destroy(name);
+    assert_eq!((settled(world.aws.api(), name), world.queues(name)), (None, 0));
+}
+
+#[test]
+fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
+    let (world, name) = (world(), "AdoptBuild");
+    let template = |description: &str| {
+        let project = json!({
+            "Description": description,
+            "ServiceRole": attribute("Role", "Arn"),
+            "Artifacts": { "Type": "NO_ARTIFACTS" },
+            "Source": { "Type": "NO_SOURCE", "BuildSpec": "version: 0.2" },
+            "Environment": { "Type": "LINUX_CONTAINER", "ComputeType": "BUILD_GENERAL1_SMALL", "Image": "any" },
+        });
+        json!({ "Resources": {
+            "Role": role("codebuild"),
+            "Project": { "Type": "AWS::CodeBuild::Project", "Properties": project },
+            "Place": setting(&attribute("Project", "Arn")),
+        } })
+    };
+    create(&world, name, &template("first"));
+    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    let request = json!({ "names": [world.physical_id(name, "Project")] });
+    let project =
+        || world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].take();
+    world.deploy(Stack::new(name, &template("second")));
+    assert_eq!(
+        (&project()["description"], &project()["arn"]),
+        (&json!("second"), &value(&world, name, "Place"))
+    );
+
+    let forgotten = world.run("cdkd-destroy", &json!({ "stacks": [name], "retain": ["Project"] }));
+    assert_eq!(forgotten.word(), "destroyed", "{}", forgotten.outcome);
+    assert_eq!((settled(world.aws.api(), name), &project()["description"]), (None, &json!("second")));
+}
+
+#[test]
+fn a_stack_whose_resources_use_its_id_gets_the_same_one_back() {
+    let (world, name) = (world(), "AdoptOwnId");
+    let unique = json!({ "Fn::Select": [2, { "Fn::Split": ["/", { "Ref": "AWS::StackId" }] }] });
+    let resources = json!({ "Jobs": { "Type": "AWS::SQS::Queue", "Properties": { "QueueName": unique } } });
+    create(&world, name, &json!({ "Resources": resources }));
+    let ids = || {
+        (
+            ask(&world, "DescribeStacks", name, "Stacks/member/StackId"),
+            id_in_cloudformation(&world, name, "Jobs"),
+        )
+    };
+    let first = ids();
+    take_over(&world, name);
+    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+    let mut more = resources.clone();
+    more["Note"] = setting(&json!("new"));
+    world.deploy(Stack::with(name, &more));
+    give_back(&world, name);
+    assert_eq!(ids(), first);
+
+    take_over(&world, name);
+    world.destroy(name);
+    assert_eq!((settled(world.aws.api(), name), world.queue_lives(&first.1)), (None, false));
+}
+
+#[test]
+fn a_custom_resource_that_cannot_be_created_twice_is_updated_and_deleted_by_cloudformation() {
+    let (world, name) = (world(), "AdoptOnce");
+    let resources = |version: &str| {
+        let mut resources = lookup();
+        resources["Lookup"]["Type"] = json!("Custom::AWSCDKOpenIdConnectProvider");
+        resources["Lookup"]["Properties"]["Version"] = json!(version);
+        resources["Host"] = setting(&attribute("Lookup", "Host"));
+        resources
+    };
+    create(&world, name, &json!({ "Resources": resources("1") }));
+    take_over(&world, name);
+    assert_eq!(world.deploy(Stack::with(name, &resources("1"))).word(), "unchanged");
+    let first = value(&world, name, "Host");
+    world.deploy(Stack::with(name, &resources("2")));
+    let second = value(&world, name, "Host");
+    assert!(second != first && second.as_str().unwrap().starts_with("host-"), "{second}");
+
+    give_back(&world, name);
+    take_over(&world, name);
+    assert_eq!(value(&world, name, "Host"), second, "the handler has not run again");
+    world.destroy(name);
+    assert_eq!(settled(world.aws.api(), name), None);
+}
+
+#[test]
+fn an_api_of_appsync_remains_with_its_key() {
+    let (world, name) = (world(), "AdoptGraph");
+    let resources = |description: &str| {
+        let api = json!({ "Name": format!("graph-{description}"), "AuthenticationType": "API_KEY" });
+        let key = json!({ "ApiId": attribute("Api", "ApiId"), "Description": description });
+        json!({
+            "Api": { "Type": "AWS::AppSync::GraphQLApi", "Properties": api },
+            "Key": { "Type": "AWS::AppSync::ApiKey", "Properties": key },
+            "Place": setting(&attribute("Api", "Arn")),
+        })
+    };
+    create(&world, name, &json!({ "Resources": resources("first") }));
+    let ids = || ["Api", "Key"].map(|logical_id| id_in_cloudformation(&world, name, logical_id));
+    let first = ids();
+    take_over(&world, name);
+    assert_eq!(world.deploy(Stack::with(name, &resources("first"))).word(), "unchanged");
+    world.deploy(Stack::with(name, &resources("second")));
+    assert_eq!(template_of(&world, name)["Resources"]["Key"]["Properties"]["Description"], "second");
+    let credential = first[1].rsplit('/').next().unwrap();
+    assert_eq!(world.find(credential), Vec::<String>::new());
+    let described = world.aws.api().query(Query::CloudFormation, "DescribeStacks", &[("StackName", name)]);
+    assert!(!format!("{described:?}").contains(credential));
+
+    give_back(&world, name);
+    assert_eq!(ids(), first);
+    take_over(&world, name);
+    world.destroy(name);
+    assert_eq!(settled(world.aws.api(), name), None);
+}
+
+#[test]
+fn a_wait_condition_remains_with_its_handle() {
+    let (world, name) = (world(), "AdoptWaited");
+    let code = "import cfnresponse, json, urllib.request as web\ndef handler(event, context):\n    \
+                signal = json.dumps({'Status': 'SUCCESS', 'UniqueId': 'one', 'Data': 'ready', 'Reason': ''}).encode()\n    \
+                if event['RequestType'] == 'Create':\n        \
+                web.urlopen(web.Request(event['ResourceProperties']['Url'], signal, {'Content-Type': ''}, method='PUT'))\n    \
+                cfnresponse.send(event, context, 'SUCCESS', {}, 'server')\n";
+    let mut resources = lookup();
+    resources["Handler"]["Properties"]["Code"]["ZipFile"] = json!(code);
+    resources["Lookup"]["Properties"]["Url"] = json!({ "Ref": "Handle" });
+    resources["Handle"] = json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" });
+    resources["Wait"] = json!({
+        "Type": "AWS::CloudFormation::WaitCondition",
+        "DependsOn": "Lookup",
+        "Properties": { "Handle": { "Ref": "Handle" }, "Timeout": "60" },
+    });
+    create(&world, name, &json!({ "Resources": resources }));
+    let ids = || ["Handle", "Wait"].map(|logical_id| id_in_cloudformation(&world, name, logical_id));
+    let first = ids();
+    take_over(&world, name);
+    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+    give_back(&world, name);
+    assert_eq!(ids(), first);
+    take_over(&world, name);
+    world.destroy(name);
+    assert_eq!(settled(world.aws.api(), name), None);
+}
+
+#[test]
+fn a_release_protects_what_the_stack_policy_has_protected() {
+    let (world, name) = (world(), "AdoptPolicyBack");
+    let queue = json!({ "Type": "AWS::SQS::Queue" });
+    create(&world, name, &json!({ "Resources": { "Orders": queue, "Scratch": queue } }));
+    let policy = json!({ "Statement": [
+        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
+        { "Effect": "Deny", "Action": "Update:Delete", "Principal": "*", "Resource": "LogicalResourceId/Orders" },
+    ] });
+    let request = [("StackName", name), ("StackPolicyBody", &policy.to_string())];
+    world.aws.api().query(Query::CloudFormation, "SetStackPolicy", &request).unwrap();
+    take_over(&world, name);
+    give_back(&world, name);
+    let policy: Value = ask(&world, "GetStackPolicy", name, "StackPolicyBody").parse().unwrap();
+    let denial = &policy["Statement"][1];
+    assert_eq!(
+        (&denial["Effect"], &denial["Resource"]),
+        (&json!("Deny"), &json!(["LogicalResourceId/Orders"]))
+    );
+}
