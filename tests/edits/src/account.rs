@@ -58,6 +58,9 @@ impl Account {
         fs::set_permissions(cdk, fs::Permissions::from_mode(0o755)).map_err(|error| error.to_string())?;
         account.run(&["bootstrap", REGION])?;
         alarm::create(account.api())?;
+        // `cdk bootstrap` writes it, and CloudFormation reads it for each template of CDK.
+        let version = json!({ "Name": "/cdk-bootstrap/hnb659fds/version", "Type": "String", "Value": "30" });
+        account.api().json(Json::Ssm, "PutParameter", &version)?;
         account.ignore_all()?;
         Ok(account)
     }

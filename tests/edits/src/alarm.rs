@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::Result;
 use crate::account::{Account, MAPPING, Snapshot};
-use crate::checks::equal::differences;
+use crate::checks::equal::differences_of;
 use crate::history::Commit;
 use crate::inventory::text;
 
@@ -73,11 +73,8 @@ pub fn deploy_and_undo(account: &Account, commit: &Commit, more: &[String]) -> R
 
 /// Checks that every resource is as it was, and that a new one has a type which the commit retains.
 pub fn check(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
+    let mut faults = differences_of(before, after);
     let (before, after) = (&before.inventory.resources, &after.inventory.resources);
-    let mut faults = Vec::new();
-    for (id, was) in before {
-        faults.extend(differences(&id.to_string(), after.get(id).unwrap_or(&Value::Null), was));
-    }
     let retained = retained_types(&commit.assembly);
     let left = after.keys().filter(|id| !before.contains_key(id) && !retained.contains(&id.r#type));
     faults.extend(left.map(|id| format!("{id} is left")));

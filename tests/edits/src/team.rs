@@ -68,7 +68,10 @@ impl Team {
         if let Some(earlier) = earlier.filter(|earlier| has_alarm && !goes_back(earlier, commit)) {
             faults.extend(self.deploy_and_undo(earlier, commit, &arguments)?);
         }
-        let way = if way == Way::Alarm { Way::Terminal } else { way };
+        if let Some(earlier) = earlier.filter(|earlier| way == Way::Adoption && !goes_back(earlier, commit)) {
+            faults.extend(self.release_and_adopt(earlier)?);
+        }
+        let way = if matches!(way, Way::Alarm | Way::Adoption) { Way::Terminal } else { way };
         faults.extend(self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?);
         if commit.hint.is_some() {
             faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);
@@ -97,6 +100,28 @@ impl Team {
             !self.deployed.inventory.resources.contains_key(id) && after.names.address(id).is_none()
         };
         self.leftovers = after.inventory.resources.extract_if(.., is_leftover).map(|(id, _)| id).collect();
+        self.deployed = after;
+        Ok(faults)
+    }
+
+    /// Gives all stacks to CloudFormation and takes them over again. Returns what is not as before.
+    fn release_and_adopt(&mut self, deployed: &Commit) -> Result<Vec<String>> {
+        self.deployer = Deployer::default();
+        let stacks = self.account.stacks()?;
+        let release: Vec<&str> =
+            ["release", "--yes"].into_iter().chain(stacks.iter().map(String::as_str)).collect();
+        self.account.run(&release)?;
+        self.account.run(&["adopt", "--yes"])?;
+        let mut after = self.account.snapshot()?;
+        let differences = equal::differences_of(&self.deployed, &after);
+        let mut faults: Vec<String> =
+            differences.iter().map(|it| format!("after an adoption: {it}")).collect();
+        faults.extend(live::check(self.account.api(), &after.names, Some(deployed), deployed).err());
+        // CloudFormation cannot import a custom resource, so the handler has made a second parameter. The first has no owner now.
+        let is_old_seed = |id: &Id, _: &mut _| {
+            id.name.starts_with("/seeds/") && self.deployed.inventory.resources.contains_key(id)
+        };
+        self.account.ignored.extend(after.inventory.resources.extract_if(.., is_old_seed).map(|(id, _)| id));
         self.deployed = after;
         Ok(faults)
     }

@@ -25,3 +25,11 @@ fn ordinary_edits_of_a_changing_app_go_live_and_lose_nothing() {
     assert_eq!(report.deploys, COMMITS.len() + 1);
     assert!(report.refusals > 0, "the removal of a table is refused first");
 }
+
+#[test]
+fn the_changing_app_goes_to_cloudformation_and_back_between_two_commits() {
+    let history = History::synthesize(Wanted::listed(&["new-code,add-route,move-table@Dev"])).unwrap();
+    let report = play(&history, &[vec![Way::Adoption]], &|_| {}).remove(0);
+    assert!(report.faults.is_empty(), "{}", report.faults.join("\n\n"));
+    assert_eq!(report.deploys, 2);
+}

@@ -49,6 +49,16 @@ fn normalized(value: &Value, replace: &impl Fn(&str) -> String) -> Value {
     }
 }
 
+/// Says how the resources of an earlier snapshot have changed.
+pub fn differences_of(before: &Snapshot, after: &Snapshot) -> Vec<String> {
+    let mut found = Vec::new();
+    for (id, was) in &before.inventory.resources {
+        let is = after.inventory.resources.get(id).unwrap_or(&Value::Null);
+        found.extend(differences(&id.to_string(), is, was));
+    }
+    found
+}
+
 pub fn check(found: &Description, first: &Description) -> Result<()> {
     let mut faults = Vec::new();
     for id in found.keys().chain(first.keys()).collect::<BTreeSet<_>>() {
