@@ -15,7 +15,9 @@ use cdkd_core::template::for_cloudformation::pins::{pinned, unpinned};
 use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, is_no_change, original};
 use serde_json::{Map, Value};
 
-use super::{ReleasedStack, capabilities, change_set_name, previous_parameters, refused};
+use super::change_sets::{change_set_name, previous_parameters};
+use super::stack::{capabilities, status};
+use super::{ReleasedStack, refused};
 use crate::Client;
 use crate::error::{Error, Result};
 
@@ -42,7 +44,7 @@ impl Client {
 
 impl<'c> ReleasedStack<'c> {
     async fn content(&self) -> Result<InCloudFormation> {
-        if self.wait_until_idle().await?.is_none_or(|found| super::status(&found) == "REVIEW_IN_PROGRESS") {
+        if self.wait_until_idle().await?.is_none_or(|found| status(&found) == "REVIEW_IN_PROGRESS") {
             return Ok(InCloudFormation::Nothing);
         }
         Ok(match self.template().await? {

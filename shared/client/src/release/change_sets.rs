@@ -1,0 +1,148 @@
+//! Asks CloudFormation what a template would change.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use aws_sdk_cloudformation::types::{
+    ChangeAction, ChangeSetStatus, ChangeSetType, ExecutionStatus, Parameter, RequiresRecreation,
+    ResourceChange, ResourceChangeDetail, Stack, Tag,
+};
+use cdkd_core::plan::Deployed;
+use serde_json::Value;
+
+use super::stack::{PAUSE, capabilities};
+use super::{ReleasedStack, refused};
+use crate::error::{Error, Result};
+
+impl ReleasedStack<'_> {
+    /// Creates a change set that gives the stack a template, and returns what it would change.
+    pub(super) async fn change_set(
+        &self,
+        change_set: &str,
+        template: &Value,
+        parameters: Vec<Parameter>,
+        tags: Option<Vec<Tag>>,
+    ) -> Result<Vec<ResourceChange>> {
+        let (body, url) = self.body(template).await?;
+        let doing = format!("give {self} its template");
+        let create = self.api.create_change_set().stack_name(&self.name).change_set_name(change_set);
+        let create = create.change_set_type(ChangeSetType::Update);
+        let create = create.set_template_body(body).set_template_url(url);
+        let create = create.set_parameters(Some(parameters)).set_tags(tags);
+        let created = create.set_capabilities(Some(capabilities())).send().await;
+        created.map_err(|error| Error::of_sdk(&error, &doing))?;
+        let changes = self.changes(change_set, &doing).await?;
+        changes.map_err(|reason| refused(format!("CloudFormation cannot {doing}: {reason}")))
+    }
+
+    /// Waits for a change set, and returns what it would change, or why it cannot be executed.
+    pub(super) async fn changes(
+        &self,
+        change_set: &str,
+        doing: &str,
+    ) -> Result<std::result::Result<Vec<ResourceChange>, String>> {
+        let (mut changes, mut next) = (Vec::new(), None);
+        loop {
+            let found = self.api.describe_change_set().stack_name(&self.name).change_set_name(change_set);
+            let found = found.include_property_values(true).set_next_token(next.clone()).send().await;
+            let found = found.map_err(|error| Error::of_sdk(&error, doing))?;
+            let is_available = found.execution_status() == Some(&ExecutionStatus::Available);
+            match found.status() {
+                Some(ChangeSetStatus::CreateComplete) if is_available => {}
+                Some(ChangeSetStatus::CreateComplete | ChangeSetStatus::Failed) => {
+                    return Ok(Err(found.status_reason.unwrap_or_default()));
+                }
+                _ => {
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+            }
+            changes.extend(found.changes.unwrap_or_default().into_iter().filter_map(|it| it.resource_change));
+            next = found.next_token;
+            if next.is_none() {
+                return Ok(Ok(changes));
+            }
+        }
+    }
+
+    pub(super) async fn discard(&self, change_set: &str) -> Result<()> {
+        let deleted = self.api.delete_change_set().stack_name(&self.name).change_set_name(change_set).send();
+        deleted.await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("describe {self}")))
+    }
+}
+
+/// Returns the name of a new change set. An earlier try may have left others.
+pub(super) fn change_set_name() -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    format!("cdkd-release-{}", now.as_millis())
+}
+
+pub(super) fn parameters(deployed: &Deployed) -> Vec<Parameter> {
+    let parameter = |(name, value)| Parameter::builder().parameter_key(name).parameter_value(value).build();
+    deployed.parameter_texts().into_iter().map(parameter).collect()
+}
+
+/// Returns the parameters that keep the values of a stack, as far as a template declares them.
+pub(super) fn previous_parameters(stack: &Stack, template: &Value) -> Vec<Parameter> {
+    let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
+    let declared = names.filter(|name| template["Parameters"].get(name).is_some());
+    declared.map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build()).collect()
+}
+
+pub(super) fn tags(deployed: &Deployed) -> Vec<Tag> {
+    let tags = deployed.tags.iter().filter_map(|(name, value)| Some((name, value.as_str()?)));
+    tags.map(|(name, value)| Tag::builder().key(name).value(value).build()).collect()
+}
+
+/// Whether a change set gives a property another value that replaces the resource. CloudFormation also lists properties that are only
+/// written in another way, such as a reference instead of its value (cloudformation-coverage-roadmap issue 290).
+fn replaces(detail: &ResourceChangeDetail) -> bool {
+    let Some(target) = detail.target() else { return false };
+    let (before, after) = (target.before_value(), target.after_value());
+    target.requires_recreation() == Some(&RequiresRecreation::Always)
+        && before != after
+        && !after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"))
+}
+
+/// Refuses an update that would replace resources, which CloudFormation deletes then.
+pub(super) fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[ResourceChange]) -> Result<()> {
+    let replaced = changes.iter().filter(|change| {
+        change.action() == Some(&ChangeAction::Modify) && change.details().iter().any(replaces)
+    });
+    let replaced: Vec<&str> = replaced.filter_map(|change| change.logical_resource_id()).collect();
+    if replaced.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "CloudFormation would replace resources of {stack} when it gets the template of the app: {}",
+        replaced.join(", ")
+    );
+    let hint = "deploy the app with fixed names and with the latest values of Parameter Store first";
+    Err(refused(message).hint(hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_sdk_cloudformation::types::ResourceTargetDefinition;
+
+    use super::*;
+
+    #[test]
+    fn only_another_value_replaces_a_resource() {
+        let unknown = "{{changeSet:KNOWN_AFTER_APPLY}}";
+        for (recreation, before, after, expected) in [
+            (RequiresRecreation::Always, "subnet-1", "subnet-2", true),
+            // The template refers to the subnet, and the import had its id.
+            (RequiresRecreation::Always, "subnet-1", "subnet-1", false),
+            (RequiresRecreation::Always, "subnet-1", unknown, false),
+            (RequiresRecreation::Never, "a", "b", false),
+        ] {
+            let target = ResourceTargetDefinition::builder().requires_recreation(recreation);
+            let target = target.before_value(before).after_value(after).build();
+            assert_eq!(
+                replaces(&ResourceChangeDetail::builder().target(target).build()),
+                expected,
+                "{after}"
+            );
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The last step of a release: a stack that has imported its resources gets the template of the app.
+
+use aws_sdk_cloudformation::types::{Parameter, Tag};
+use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
+use cdkd_core::plan::{self, Deployed, InlinePolicy};
+use serde_json::{Value, json};
+
+use super::change_sets::{change_set_name, parameters, previous_parameters, refuse_replacements, tags};
+use super::stack::status;
+use super::{ReleasedStack, refused};
+use crate::error::{Error, Result};
+
+impl ReleasedStack<'_> {
+    /// Imports what CloudFormation has in other stacks, and gives the stack the template that was deployed. Its nested stacks have
+    /// theirs already.
+    pub(super) async fn finish(&self) -> Result<()> {
+        let Some(mut template) = self.template().await? else { return Ok(()) };
+        let Some(deployed) = Deployed::of_template(&template) else {
+            return self.repeat_failed_update(&template).await;
+        };
+        self.set_policy(ALLOW_ALL).await?;
+        let mut resources = Vec::new();
+        for moved in deployed.missing(&template.clone()) {
+            let other = self.client.released(&self.region, &moved.stack);
+            let (mut resource, mut definition) = (moved.resource.clone(), moved.definition.clone());
+            if moved.is_nested() {
+                let found = other.wait_until_idle().await?.and_then(|found| found.stack_id);
+                resource.identifier.insert("StackId".to_owned(), found.unwrap_or_default());
+                let of_nested = other.template().await?.unwrap_or_default();
+                definition["Properties"]["TemplateURL"] = json!(other.upload(&of_nested).await?);
+            } else {
+                other.give_up().await?;
+            }
+            template["Resources"][&resource.logical_id] = definition;
+            resources.push(resource);
+        }
+        if !resources.is_empty() {
+            self.import(&template, &resources).await?;
+        }
+        let protected = plan::protected_resources(&template);
+        if !protected.is_empty() {
+            self.set_policy(&stack_policy::protecting(&protected)).await?;
+        }
+        for unused in &deployed.unused {
+            let unused = self.client.released(&self.region, unused);
+            if unused.wait_until_idle().await?.is_some() {
+                unused.delete().await?;
+            }
+        }
+        let template = deployed.template_after(&template);
+        // If an update has failed, CloudFormation has some of the policies already.
+        let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
+        let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
+        self.send_update(&template, parameters(&deployed), Some(tags(&deployed)), policies).await
+    }
+
+    /// Continues if the last update has failed.
+    async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
+        let Some(found) = self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
+        else {
+            return self.delete_copies(template).await;
+        };
+        self.send_update(template, previous_parameters(&found, template), found.tags.clone(), &[]).await
+    }
+
+    async fn send_update(
+        &self,
+        template: &Value,
+        parameters: Vec<Parameter>,
+        tags: Option<Vec<Tag>>,
+        policies: &[InlinePolicy],
+    ) -> Result<()> {
+        let change_set = &change_set_name();
+        let changes = self.change_set(change_set, template, parameters, tags).await?;
+        refuse_replacements(self, &changes)?;
+        self.set_aside(policies).await?;
+        // A rollback would delete what the update has created. Among this are policies that have taken the places of others. Nor does
+        // CloudFormation replace a resource then.
+        let execute = self.api.execute_change_set().stack_name(&self.name).change_set_name(change_set);
+        let executed = execute.disable_rollback(true).send().await;
+        executed.map_err(|error| Error::of_sdk(&error, &format!("give {self} its template")))?;
+        let found = self.wait_until_idle().await?;
+        let reached = found.as_ref().map(status).unwrap_or_default();
+        self.delete_copies(template).await?;
+        if reached == "UPDATE_COMPLETE" {
+            return Ok(());
+        }
+        let reasons = self.reasons().await;
+        let message = format!(
+            "CloudFormation has imported {self}, but could not give it the template of the app ({reached}): {reasons}"
+        );
+        let hint = "resolve this, and run the same command again; do not roll the stack back, because that deletes policies in use";
+        Err(refused(message).hint(hint))
+    }
+}

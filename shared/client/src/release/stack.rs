@@ -1,0 +1,115 @@
+//! The requests about one stack of CloudFormation that all steps of a release need.
+
+use std::time::Duration;
+
+use aws_sdk_cloudformation::types::{Capability, Stack, TemplateStage};
+use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
+use cdkd_http::Failure;
+use serde_json::Value;
+
+use super::{ReleasedStack, refused};
+use crate::error::{Error, Result};
+
+/// The time between two polls.
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
+
+impl ReleasedStack<'_> {
+    /// Waits until CloudFormation does nothing to the stack. Returns `None` if there is no such stack.
+    pub(super) async fn wait_until_idle(&self) -> Result<Option<Stack>> {
+        loop {
+            let found = match self.api.describe_stacks().stack_name(&self.name).send().await {
+                Ok(response) => response.stacks.unwrap_or_default().into_iter().next(),
+                Err(error) => match Failure::of(&error) {
+                    failure if failure.message.contains("does not exist") => None,
+                    failure => return Err(Error::of_failure(failure, &format!("describe the stack {self}"))),
+                },
+            };
+            let Some(stack) = found.filter(|stack| status(stack) != "DELETE_COMPLETE") else {
+                return Ok(None);
+            };
+            if !status(&stack).ends_with("_IN_PROGRESS") || status(&stack) == "REVIEW_IN_PROGRESS" {
+                return Ok(Some(stack));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns the template as it was written, if that is JSON.
+    pub(super) async fn template(&self) -> Result<Option<Value>> {
+        self.template_at(TemplateStage::Original).await
+    }
+
+    pub(super) async fn template_at(&self, stage: TemplateStage) -> Result<Option<Value>> {
+        let found = self.api.get_template().stack_name(&self.name).template_stage(stage).send().await;
+        let found = found.map_err(|error| Error::of_sdk(&error, &format!("read the template of {self}")))?;
+        Ok(serde_json::from_str(found.template_body().unwrap_or_default()).ok())
+    }
+
+    /// Deletes the stack. Its resources are retained, or nobody needs them.
+    pub(super) async fn delete(&self) -> Result<()> {
+        let deleted = self.api.delete_stack().stack_name(&self.name).send().await;
+        deleted.map_err(|error| Error::of_sdk(&error, &format!("delete the stack {self}")))?;
+        match self.wait_until_idle().await? {
+            None => Ok(()),
+            Some(left) => {
+                Err(refused(format!("CloudFormation could not delete {self}, which is {}", status(&left))))
+            }
+        }
+    }
+
+    /// Turns the termination protection on.
+    pub(super) async fn protect(&self) -> Result<()> {
+        let protect = self.api.update_termination_protection().stack_name(&self.name);
+        let protected = protect.enable_termination_protection(true).send().await;
+        protected.map(drop).map_err(|error| Error::of_sdk(&error, &format!("protect {self}")))
+    }
+
+    pub(super) async fn set_policy(&self, policy: &str) -> Result<()> {
+        let set = self.api.set_stack_policy().stack_name(&self.name).stack_policy_body(policy).send();
+        set.await.map(drop).map_err(|error| Error::of_sdk(&error, &format!("set the policy of {self}")))
+    }
+
+    /// Uploads a template, and returns its URL.
+    pub(super) async fn upload(&self, template: &Value) -> Result<String> {
+        let (client, bucket) = (self.client, self.client.bucket("uploads"));
+        let object = format!("released/{}/{}.json", self.region, self.name);
+        let put = client.s3.put_object().bucket(&bucket).key(&object).expected_bucket_owner(&client.account);
+        let sent = put.body(in_ascii(template).into_bytes().into()).send().await;
+        sent.map_err(|error| client.explain(Failure::of(&error), &format!("write to `{bucket}`")))?;
+        Ok(client.object_url(&bucket, &object))
+    }
+
+    /// Returns a template as a request has it: its text or its URL.
+    pub(super) async fn body(&self, template: &Value) -> Result<(Option<String>, Option<String>)> {
+        let text = in_ascii(template);
+        if text.len() <= LONGEST_BODY {
+            return Ok((Some(text), None));
+        }
+        Ok((None, Some(self.upload(template).await?)))
+    }
+
+    /// Returns why the last operation on the stack has failed.
+    pub(super) async fn reasons(&self) -> String {
+        let events = self.api.describe_stack_events().stack_name(&self.name).send().await;
+        let events = events.ok().and_then(|events| events.stack_events).unwrap_or_default();
+        let reasons = events.iter().filter_map(|event| {
+            let (status, reason) = (event.resource_status()?.as_str(), event.resource_status_reason()?);
+            let id = event.logical_resource_id().unwrap_or_default();
+            (status.ends_with("_FAILED") && !reason.contains("cancelled")).then(|| format!("{id}: {reason}"))
+        });
+        reasons.take(3).collect::<Vec<_>>().join("; ")
+    }
+}
+
+pub(super) fn capabilities() -> Vec<Capability> {
+    vec![Capability::CapabilityNamedIam, Capability::CapabilityAutoExpand]
+}
+
+pub(super) fn status(stack: &Stack) -> &str {
+    stack.stack_status().map_or("", |status| status.as_str())
+}
+
+/// Whether CloudFormation has created a stack, or has imported its resources. A proxy stack with nothing to import is only updated.
+pub(super) fn is_complete(stack: &Stack) -> bool {
+    ["CREATE_COMPLETE", "IMPORT_COMPLETE", "UPDATE_COMPLETE"].contains(&status(stack))
+}
