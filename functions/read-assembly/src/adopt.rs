@@ -49,7 +49,9 @@ pub(crate) async fn read_stacks(
         let found = read_stack(invocation, &key).await?;
         Ok::<_, Error>((key, found))
     });
-    let (mut stacks, mut adoption, mut found) = (BTreeMap::new(), Adoption::default(), Vec::new());
+    let mut stacks = BTreeMap::new();
+    let mut adoption = Adoption::default();
+    let mut found = Vec::new();
     for result in concurrently(UNLIMITED, read).await {
         found.extend(adoption.note(result)?);
     }

@@ -128,10 +128,12 @@ impl Reader<'_> {
     /// Returns the model of a resource, or those of its parts.
     async fn resource(&self, key: &RecordKey, read: &ResourceRead) -> ProviderResult<Vec<Option<Value>>> {
         let Invocation { aws, settings, .. } = self.invocation;
-        let (cloud, services) = (aws.cloud_control.of(&key.region), aws.own_service_apis());
+        let cloud = aws.cloud_control.of(&key.region);
+        let services = aws.own_service_apis();
         let live =
             LiveResources { cloud: &cloud, services: &services, place: (&settings.account, &key.region) };
-        let (schedule, region) = (Schedule::of_state(&read.state), key.region.as_str());
+        let schedule = Schedule::of_state(&read.state);
+        let region = key.region.as_str();
         let mut models = Vec::new();
         for (type_name, identifier) in &read.addresses {
             for tries in 1..=TRIES {

@@ -70,7 +70,8 @@ pub(crate) fn lookup() -> Value {
 
 #[test]
 fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they_are_secret() {
-    let (world, name) = (world(), "AdoptCustom");
+    let world = world();
+    let name = "AdoptCustom";
     let mut resources = lookup();
     resources["Host"] = setting(&attribute("Lookup", "Host"));
     resources["Zones"] = setting(&json!({ "Fn::Join": ["+", attribute("Lookup", "Zones")] }));
@@ -103,7 +104,8 @@ fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they
 
 #[test]
 fn an_attribute_that_its_handler_hides_stays_unknown() {
-    let (world, name) = (world(), "AdoptNoEcho");
+    let world = world();
+    let name = "AdoptNoEcho";
     let mut resources = lookup();
     let code = &mut resources["Handler"]["Properties"]["Code"]["ZipFile"];
     *code = code.as_str().unwrap().replace("'lookup')", "'lookup', True)").into();
@@ -119,7 +121,8 @@ fn an_attribute_that_its_handler_hides_stays_unknown() {
 
 #[test]
 fn attributes_in_nested_stacks_are_learned_too() {
-    let (world, name) = (world(), "AdoptDeep");
+    let world = world();
+    let name = "AdoptDeep";
     let child =
         json!({ "Resources": lookup(), "Outputs": { "Host": { "Value": attribute("Lookup", "Host") } } });
     let bucket = world.aws.uploads_bucket();
@@ -137,7 +140,8 @@ fn attributes_in_nested_stacks_are_learned_too() {
 
 #[test]
 fn a_resource_that_was_deleted_by_hand_is_named_and_created_by_the_next_deploy() {
-    let (world, name) = (world(), "AdoptGone");
+    let world = world();
+    let name = "AdoptGone";
     let resources =
         json!({ "Jobs": { "Type": "AWS::SQS::Queue" }, "Place": setting(&attribute("Jobs", "Arn")) });
     create(&world, name, &json!({ "Resources": resources }));
@@ -185,7 +189,8 @@ fn an_unfinished_adoption_is_undone_by_a_release() {
     let policy = json!({ "Statement": [{ "Effect": "Deny", "Action": "Update:*", "Principal": "*", "Resource": "*" }] });
     // The first run fails before cdkd has anything on record, and the second afterwards.
     for (name, action) in [("AdoptUndoEarly", "SetStackPolicy"), ("AdoptUndoLate", "DeleteStack")] {
-        let (sibling, policy) = (format!("{name}Sibling"), policy.to_string());
+        let sibling = format!("{name}Sibling");
+        let policy = policy.to_string();
         create(&world, name, &template);
         create(&world, &sibling, &template);
         api.query(
@@ -221,7 +226,8 @@ fn an_unfinished_adoption_is_undone_by_a_release() {
 
 #[test]
 fn an_adoption_is_not_undone_after_cdkd_has_changed_the_stack() {
-    let (world, name) = (world(), "AdoptUndoChanged");
+    let world = world();
+    let name = "AdoptUndoChanged";
     let stack = |text: &str| Stack::with(name, &json!({ "P": setting(&json!(text)) }));
     create(&world, name, &json!({ "Resources": { "P": setting(&json!("1")) } }));
     let refusal =

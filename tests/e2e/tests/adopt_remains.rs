@@ -35,7 +35,8 @@ fn checks(targets: &[(&str, &str)]) -> Value {
 
 #[test]
 fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() {
-    let (world, name) = (world(), "AdoptPrivate");
+    let world = world();
+    let name = "AdoptPrivate";
     create(&world, name, &checks(&[("A", "1"), ("B", "1"), ("C", "1")]));
     let first = id_in_cloudformation(&world, name, "A");
     let run = adopt(&world, &[name]);
@@ -71,7 +72,8 @@ fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() 
 
 #[test]
 fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
-    let (world, name) = (world(), "AdoptBuild");
+    let world = world();
+    let name = "AdoptBuild";
     let template = |description: &str| {
         let project = json!({
             "Description": description,
@@ -104,7 +106,8 @@ fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
 
 #[test]
 fn a_stack_whose_resources_use_its_id_gets_the_same_one_back() {
-    let (world, name) = (world(), "AdoptOwnId");
+    let world = world();
+    let name = "AdoptOwnId";
     let unique = json!({ "Fn::Select": [2, { "Fn::Split": ["/", { "Ref": "AWS::StackId" }] }] });
     let resources = json!({ "Jobs": { "Type": "AWS::SQS::Queue", "Properties": { "QueueName": unique } } });
     create(&world, name, &json!({ "Resources": resources }));
@@ -130,7 +133,8 @@ fn a_stack_whose_resources_use_its_id_gets_the_same_one_back() {
 
 #[test]
 fn a_custom_resource_that_cannot_be_created_twice_is_updated_and_deleted_by_cloudformation() {
-    let (world, name) = (world(), "AdoptOnce");
+    let world = world();
+    let name = "AdoptOnce";
     let resources = |version: &str| {
         let mut resources = lookup();
         resources["Lookup"]["Type"] = json!("Custom::AWSCDKOpenIdConnectProvider");
@@ -155,7 +159,8 @@ fn a_custom_resource_that_cannot_be_created_twice_is_updated_and_deleted_by_clou
 
 #[test]
 fn an_api_of_appsync_remains_with_its_key() {
-    let (world, name) = (world(), "AdoptGraph");
+    let world = world();
+    let name = "AdoptGraph";
     let resources = |description: &str| {
         let api = json!({ "Name": format!("graph-{description}"), "AuthenticationType": "API_KEY" });
         let key = json!({ "ApiId": attribute("Api", "ApiId"), "Description": description });
@@ -186,7 +191,8 @@ fn an_api_of_appsync_remains_with_its_key() {
 
 #[test]
 fn a_wait_condition_remains_with_its_handle() {
-    let (world, name) = (world(), "AdoptWaited");
+    let world = world();
+    let name = "AdoptWaited";
     let code = "import cfnresponse, json, urllib.request as web\ndef handler(event, context):\n    \
                 signal = json.dumps({'Status': 'SUCCESS', 'UniqueId': 'one', 'Data': 'ready', 'Reason': ''}).encode()\n    \
                 if event['RequestType'] == 'Create':\n        \
@@ -215,7 +221,8 @@ fn a_wait_condition_remains_with_its_handle() {
 
 #[test]
 fn a_release_protects_what_the_stack_policy_has_protected() {
-    let (world, name) = (world(), "AdoptPolicyBack");
+    let world = world();
+    let name = "AdoptPolicyBack";
     let queue = json!({ "Type": "AWS::SQS::Queue" });
     create(&world, name, &json!({ "Resources": { "Orders": queue, "Scratch": queue } }));
     let policy = json!({ "Statement": [

@@ -110,7 +110,8 @@ fn a_function_that_secrets_manager_hosts_rotates_a_password() {
 
 /// Lets CloudFormation deploy the `first` stack, and cdkd the `second`. The stack then goes back, and cdkd adopts and destroys it.
 fn rotates_throughout(name: &str, first: impl Fn() -> Stack, second: Stack, functions: [&str; 2]) {
-    let (world, file) = (world(), format!("{name}.template.json"));
+    let world = world();
+    let file = format!("{name}.template.json");
     deploy_with_cloudformation(world.aws.api(), &App::from([first()]), &[(name, &file)]);
     take_over(&world, name);
     assert_eq!(rotates(&world, name), functions[0]);
@@ -131,7 +132,8 @@ fn rotates_throughout(name: &str, first: impl Fn() -> Stack, second: Stack, func
 
 #[test]
 fn a_hosted_function_goes_on_rotating_through_an_adoption_and_a_release() {
-    let (name, functions) = ("HostedByOthers", ["HostedThree", "HostedFour"]);
+    let name = "HostedByOthers";
+    let functions = ["HostedThree", "HostedFour"];
     let second = with_hosted_function(name, functions[1]);
     rotates_throughout(name, || with_hosted_function(name, functions[0]), second, functions);
 }

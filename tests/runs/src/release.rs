@@ -23,7 +23,9 @@ async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
     let client = Client::of(&http::config()).await?;
     let keys: Vec<_> =
         run.intent.stacks.iter().map(|it| RecordKey::new(parsed(&it.to_string()), parsed(REGION))).collect();
-    let (mut plans, mut on_record, mut has_consumers) = (Vec::new(), Vec::new(), false);
+    let mut plans = Vec::new();
+    let mut on_record = Vec::new();
+    let mut has_consumers = false;
     for key in &keys {
         plans.extend(client.plan_release(key).await?);
         if client.record(key).await.is_err() {

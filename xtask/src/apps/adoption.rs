@@ -68,7 +68,8 @@ fn write_assembly(name: &str, prepared: &Prepared, template: &Value) -> Result<P
 
 /// Plans each template without AWS. None may be refused.
 pub fn plan(folder: &Path) -> Result<()> {
-    let (templates, mut resources) = (templates(folder)?, 0);
+    let templates = templates(folder)?;
+    let mut resources = 0;
     for (name, template) in &templates {
         let prepared = prepare(template.clone());
         let assembly = write_assembly(name, &prepared, &prepared.template)?;
@@ -94,7 +95,8 @@ pub fn run(folder: &Path, at_once: usize) -> Result<()> {
     let templates = templates(folder)?;
     Package::local()?;
     println!("{:56} {:>9} {:>8}  outcome", "template", "resources", "invented");
-    let (next, through) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let next = AtomicUsize::new(0);
+    let through = AtomicUsize::new(0);
     let worker = || {
         while let Some((name, template)) = templates.get(next.fetch_add(1, Ordering::Relaxed)) {
             let resources = template["Resources"].as_object().map_or(0, serde_json::Map::len);
@@ -123,7 +125,8 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     let folder = write_assembly(name, &prepared, &prepared.template)?;
     let life = Life { aws: LocalAws::start(&Options::default())?, folder, prepared };
     life.create().map_err(step("create"))?;
-    let (created, inventory) = (life.resources()?, life.inventory()?);
+    let created = life.resources()?;
+    let inventory = life.inventory()?;
     let is_listed = |type_name: &str| inventory.iter().any(|(listed, _)| listed == type_name);
     *invented =
         created.values().filter(|(type_name, _)| is_importable(type_name) && !is_listed(type_name)).count();
@@ -226,7 +229,8 @@ impl Life {
 
     /// Returns the types and the physical ids that CloudFormation has, by the logical ids.
     fn resources(&self) -> Result<BTreeMap<String, (String, String)>> {
-        let (mut resources, mut token) = (BTreeMap::new(), None::<String>);
+        let mut resources = BTreeMap::new();
+        let mut token = None::<String>;
         loop {
             let mut request = vec![("StackName", STACK)];
             request.extend(token.as_deref().map(|token| ("NextToken", token)));

@@ -95,7 +95,8 @@ impl RemainingResource<'_> {
     }
 
     async fn update(&self, intent: &Intent, desired: &Value) -> ProviderResult<()> {
-        let (logical_id, call) = (self.address.logical_id, mark(&intent.client_token));
+        let logical_id = self.address.logical_id;
+        let call = mark(&intent.client_token);
         let mut own = self.stacks.template(intent, desired);
         loop {
             let Some(mut found) = self.wait_for_proxy().await?.filter(|found| found.remains.has(logical_id))
@@ -153,7 +154,8 @@ impl RemainingResource<'_> {
 
     /// Finds out how far a call is.
     pub async fn follow(&self, call: Call<'_>) -> ProviderResult<Progress> {
-        let (found, logical_id) = (self.find().await?, self.address.logical_id);
+        let found = self.find().await?;
+        let logical_id = self.address.logical_id;
         if found.as_ref().is_some_and(Found::is_busy) {
             return Ok(call.progress(Status::InProgress, None));
         }

@@ -164,7 +164,8 @@ impl<'c> ReleasedStack<'c> {
             values.filter_map(|it| Some((it.parameter_key.clone()?, it.resolved_value.clone()?))).collect();
         let mut changed = Vec::new();
         for template in [with_pins.clone(), pinned(&with_pins, &values)] {
-            let (change_set, parameters) = (change_set_name(), previous_parameters(found, &template));
+            let change_set = change_set_name();
+            let parameters = previous_parameters(found, &template);
             let previewed = self.change_set(&change_set, &template, parameters, found.tags.clone()).await?;
             self.discard(&change_set).await?;
             changed = previewed

@@ -40,7 +40,8 @@ impl ReleasedStack<'_> {
         change_set: &str,
         doing: &str,
     ) -> Result<std::result::Result<Vec<ResourceChange>, String>> {
-        let (mut changes, mut next) = (Vec::new(), None);
+        let mut changes = Vec::new();
+        let mut next = None;
         loop {
             let found = self.api.describe_change_set().stack_name(&self.name).change_set_name(change_set);
             let found = found.include_property_values(true).set_next_token(next.clone()).send().await;
@@ -97,7 +98,8 @@ pub(super) fn tags(deployed: &Deployed) -> Vec<Tag> {
 /// written in another way, such as a reference instead of its value (cloudformation-coverage-roadmap issue 290).
 fn replaces(detail: &ResourceChangeDetail) -> bool {
     let Some(target) = detail.target() else { return false };
-    let (before, after) = (target.before_value(), target.after_value());
+    let before = target.before_value();
+    let after = target.after_value();
     target.requires_recreation() == Some(&RequiresRecreation::Always)
         && before != after
         && !after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"))

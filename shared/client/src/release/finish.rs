@@ -22,7 +22,8 @@ impl ReleasedStack<'_> {
         let mut resources = Vec::new();
         for moved in deployed.missing(&template.clone()) {
             let other = self.client.released(&self.region, &moved.stack);
-            let (mut resource, mut definition) = (moved.resource.clone(), moved.definition.clone());
+            let mut resource = moved.resource.clone();
+            let mut definition = moved.definition.clone();
             if moved.is_nested() {
                 let found = other.wait_until_idle().await?.and_then(|found| found.stack_id);
                 resource.identifier.insert("StackId".to_owned(), found.unwrap_or_default());

@@ -71,7 +71,8 @@ impl ReleasedStack<'_> {
 
     /// Uploads a template, and returns its URL.
     pub(super) async fn upload(&self, template: &Value) -> Result<String> {
-        let (client, bucket) = (self.client, self.client.bucket("uploads"));
+        let client = self.client;
+        let bucket = self.client.bucket("uploads");
         let object = format!("released/{}/{}.json", self.region, self.name);
         let put = client.s3.put_object().bucket(&bucket).key(&object).expected_bucket_owner(&client.account);
         let sent = put.body(in_ascii(template).into_bytes().into()).send().await;
@@ -93,7 +94,8 @@ impl ReleasedStack<'_> {
         let events = self.api.describe_stack_events().stack_name(&self.name).send().await;
         let events = events.ok().and_then(|events| events.stack_events).unwrap_or_default();
         let reasons = events.iter().filter_map(|event| {
-            let (status, reason) = (event.resource_status()?.as_str(), event.resource_status_reason()?);
+            let status = event.resource_status()?.as_str();
+            let reason = event.resource_status_reason()?;
             let id = event.logical_resource_id().unwrap_or_default();
             (status.ends_with("_FAILED") && !reason.contains("cancelled")).then(|| format!("{id}: {reason}"))
         });

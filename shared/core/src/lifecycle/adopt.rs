@@ -84,7 +84,8 @@ impl Engine<'_> {
     }
 
     async fn adopted_model(&self, target: &Target<'_>, state: &ResourceState) -> Result<Option<Value>> {
-        let (place, physical_id) = (self.settings.routing.place(), state.physical_id());
+        let place = self.settings.routing.place();
+        let physical_id = state.physical_id();
         match identifier_of_adopted(&target.schema, place, physical_id, &target.desired) {
             Some(identifier) => self.live_model(state, &identifier).await,
             None => Err(not_found(target, physical_id)),

@@ -23,7 +23,8 @@ impl Player<'_> {
     pub(super) fn settings_in_cloudformation(&self) -> BTreeMap<String, Settings> {
         let mut all = BTreeMap::new();
         for (name, stack) in &self.account.cloudformation.borrow().by_name {
-            let (template, is_protected) = (stack.template.clone(), stack.is_protected);
+            let template = stack.template.clone();
+            let is_protected = stack.is_protected;
             all.insert(name.clone(), Settings { template, is_protected, is_frozen: stack.is_frozen() });
         }
         all

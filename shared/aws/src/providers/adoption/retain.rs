@@ -109,7 +109,8 @@ impl<'r> Retention<'r> {
         of_root: Option<&StackTreeIds>,
     ) -> Result<bool> {
         let stack = update.stack;
-        let (stack_id, status) = (stack.stack_id().unwrap_or_default(), status(stack));
+        let stack_id = stack.stack_id().unwrap_or_default();
+        let status = status(stack);
         let is_on_record = of_root.is_some_and(|tree| tree.last_update.is_none());
         let kept_outputs = of_root.filter(|_| !is_on_record).map(|tree| tree.kept_outputs.as_slice());
         let mut kept = kept(stack, kept_outputs.unwrap_or_default());

@@ -253,7 +253,8 @@ async fn changes(
     stack_id: &str,
     change_set: &str,
 ) -> Result<Result<Vec<ResourceChange>, Refusal>> {
-    let (mut changes, mut next) = (Vec::new(), None);
+    let mut changes = Vec::new();
+    let mut next = None;
     loop {
         let page = client.describe_change_set().stack_name(stack_id).change_set_name(change_set);
         let page = page.set_next_token(next.clone()).send().await;

@@ -157,7 +157,9 @@ mod tests {
             }
             None => attributes[expression["Fn::GetAtt"][1].as_str()?].as_str().map(str::to_owned),
         };
-        let (mut probing, mut outputs, mut updates) = (Probing::default(), Map::new(), 0);
+        let mut probing = Probing::default();
+        let mut outputs = Map::new();
+        let mut updates = 0;
         loop {
             let batch = probing.advance(&wanted, &outputs, room);
             if batch.is_empty() {

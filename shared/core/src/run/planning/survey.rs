@@ -73,7 +73,8 @@ impl<'d> StackSurvey<'d> {
     /// Returns the errors of the templates.
     pub fn new(deployment: &'d Deployment, readings: Readings) -> Result<Option<Self>> {
         let Some(adopted) = &deployment.stack.adopted else { return Ok(None) };
-        let (mut record, mut steps) = (deployment.stack.record.clone(), BTreeMap::new());
+        let mut record = deployment.stack.record.clone();
+        let mut steps = BTreeMap::new();
         for step in deployment.planned.plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
             let mut state =
                 ResourceState::new(&step.type_name, step.identifier.as_deref().unwrap_or_default());
@@ -82,7 +83,8 @@ impl<'d> StackSurvey<'d> {
             steps.insert(step.id.as_str(), step);
         }
         let tree = deployment.stack.tree()?;
-        let (asked, unknown) = (BTreeSet::new(), RefCell::default());
+        let asked = BTreeSet::new();
+        let unknown = RefCell::default();
         Ok(Some(Self {
             deployment,
             adopted,
@@ -113,7 +115,8 @@ impl<'d> StackSurvey<'d> {
             !found.contains(&step.id) && !missing.contains(&step.id)
         };
         let mut waiting: Vec<&'d Step> = self.steps.values().copied().filter(is_open).collect();
-        let (mut reads, mut visited) = (Vec::new(), BTreeSet::new());
+        let mut reads = Vec::new();
+        let mut visited = BTreeSet::new();
         while let Some(step) = waiting.pop() {
             if step.provisioner.is_opaque() || self.asked.contains(&step.id) || !visited.insert(&step.id) {
                 continue;
@@ -135,13 +138,15 @@ impl<'d> StackSurvey<'d> {
 
     /// Returns `None` while the identifier depends on a value that is not known.
     fn read_of(&self, step: &Step) -> Option<ResourceRead> {
-        let (properties, mut state) = (self.properties(&step.id), self.record.resource(&step.id)?);
+        let properties = self.properties(&step.id);
+        let mut state = self.record.resource(&step.id)?;
         let addresses = |properties: &Value| -> Option<Vec<(String, String)>> {
             if step.provisioner.has_parts() {
                 let parts = described(&step.type_name, properties).into_iter();
                 return parts.map(|part| Some((part.type_name, part.identifier?))).collect();
             }
-            let (schema, place) = (schema::lookup(&step.type_name)?, self.deployment.stack.routing.place());
+            let schema = schema::lookup(&step.type_name)?;
+            let place = self.deployment.stack.routing.place();
             let identifier = identifier_of_adopted(&schema, place, state.physical_id(), properties)?;
             Some(vec![(step.type_name.clone(), identifier)])
         };

@@ -125,7 +125,8 @@ pub(super) struct Word<'t> {
 /// languages of shells, in batch files and in files of settings.
 pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
     const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
-    let (mut commands, mut words) = (Vec::new(), Vec::new());
+    let mut commands = Vec::new();
+    let mut words = Vec::new();
     let mut start = 0;
     let mut quote = None;
     for (at, letter) in script.char_indices().chain([(script.len(), '\n')]) {

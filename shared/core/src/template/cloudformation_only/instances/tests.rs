@@ -32,7 +32,8 @@ fn init() -> Value {
 #[test]
 fn p14_a_command_names_the_stack_of_its_resource_whatever_its_spelling() {
     let sub = |script: &str| json!({ "Fn::Sub": script });
-    let (name, id) = (json!({ "Ref": "AWS::StackName" }), json!({ "Ref": "AWS::StackId" }));
+    let name = json!({ "Ref": "AWS::StackName" });
+    let id = json!({ "Ref": "AWS::StackId" });
     let table = [
         (sub("cfn-init --stack ${AWS::StackId} --resource Box"), "cfn-init --stack BOX --resource Box"),
         (sub("cfn-init -r Box -v -s ${AWS::StackName}"), "cfn-init -r Box -v -s BOX"),
