@@ -139,7 +139,7 @@ impl Host for AwsHost<'_> {
     }
 
     fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()> {
-        Box::pin(async move { self.context.secrets.read_secrets(&state.lifted()).await })
+        Box::pin(self.context.secrets.recognize(state))
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {

@@ -1,12 +1,14 @@
 //! The secrets of calls: they are read just before a call, and masked in what AWS answers.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
-use cdkd_core::provider::{Intent, Progress, ProviderResult, Status};
+use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, identifiers};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
+use cdkd_core::state::ResourceState;
 use cdkd_core::value::{MASK, Node};
 use cdkd_core::{Kind, Result, schema};
 use indexmap::IndexMap;
@@ -18,11 +20,17 @@ pub(crate) struct Secrets {
     /// Whether a call contained a secret that cannot be read any more. AWS may repeat such a secret, so messages of AWS are then
     /// not shown.
     blind: Cell<bool>,
+    /// The types of resources on record that have such a secret. It is not in the models of other types.
+    blind_for: RefCell<BTreeSet<String>>,
 }
 
 impl Secrets {
     pub fn new(reader: SecretReader) -> Self {
-        Self { reader, blind: Cell::new(false) }
+        Self { reader, blind: Cell::new(false), blind_for: RefCell::default() }
+    }
+
+    fn has_unreadable_secret(&self) -> bool {
+        self.blind.get() || !self.blind_for.borrow().is_empty()
     }
 
     /// Returns the properties whose secrets can be read. They tell a handler about a resource that it updates
@@ -72,18 +80,19 @@ impl Secrets {
         Ok(())
     }
 
-    /// Reads secrets, as far as possible, only to recognize them when AWS repeats them.
-    pub async fn read_secrets(&self, node: &Node) {
-        for secret in node.secrets() {
+    /// Reads the secrets of a resource, as far as possible, only to recognize them when AWS repeats them.
+    pub async fn recognize(&self, state: &ResourceState) {
+        for secret in state.lifted().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
-                self.blind.set(true);
+                let parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
+                self.blind_for.borrow_mut().extend(parts.chain([state.resource_type().to_owned()]));
             }
         }
     }
 
     /// Returns a message of AWS without the secrets that it repeats.
     pub fn redacted(&self, text: &str) -> String {
-        if self.blind.get() {
+        if self.has_unreadable_secret() {
             return "(the message from AWS is not shown: it may repeat a secret that cannot be read any more)"
                 .to_owned();
         }
@@ -111,18 +120,22 @@ impl Secrets {
 
     /// Masks the secrets in the message and the model of a request. A model that cannot be masked is left out, and read later.
     pub fn progress(&self, mut progress: Progress) -> Progress {
-        progress.model = progress.model.filter(|_| !self.blind.get()).map(|model| self.model(&model, ""));
+        progress.model =
+            progress.model.filter(|_| !self.has_unreadable_secret()).map(|model| self.model(&model, ""));
         self.status(progress)
     }
 
     /// Returns a model as it may be kept. Secrets in it are masked, and are read again when they are needed.
     pub fn model(&self, model: &Value, type_name: &str) -> Value {
-        if !self.blind.get() {
+        if !self.blind.get() && !self.blind_for.borrow().contains(type_name) {
             return self.reader.redact(|redactor| redactor.value(model, None));
         }
         // Nobody knows which secrets were sent. Properties that name the resource never contain one.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let names = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+        let is_address =
+            |path: &&schema::PropertyPath| path.top().ends_with("Arn") || path.top().ends_with("Id");
+        let names = names.chain(schema.read_only.iter().filter(is_address));
         let names: Vec<&str> = names.map(schema::PropertyPath::top).collect();
         let properties = model.as_object().into_iter().flatten();
         let kept = properties.map(|(name, value)| {

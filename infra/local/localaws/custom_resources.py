@@ -5,7 +5,9 @@ Source: AWS CloudFormation User Guide, "Custom resource request and response ref
 
 from __future__ import annotations
 
+import json
 import os
+import re
 from typing import Any
 
 _MASK = "*****"
@@ -22,19 +24,24 @@ def _mask_hidden_data() -> None:
     """Lets outputs show asterisks for the data of a response with ``NoEcho``."""
     from ministack.services.cloudformation import custom_resource, stacks
 
-    hidden: set[str] = set()
-    deliver, resolve = custom_resource.deliver_response, stacks._resolve_stack_outputs
+    hidden: set[tuple[str, str]] = set()
+    deliver = custom_resource.deliver_response
+    resolve = stacks._resolve_stack_outputs
 
     def deliver_response(token: str, response: dict[str, Any]) -> Any:
+        resource = (response.get("StackId", ""), response.get("LogicalResourceId", ""))
         if response.get("NoEcho"):
-            hidden.update(str(value) for value in (response.get("Data") or {}).values() if value)
+            hidden.add(resource)
+        else:
+            hidden.discard(resource)
         return deliver(token, response)
 
     def resolve_outputs(declared: dict[str, Any], *context: Any) -> Any:
         outputs, exports = resolve(declared, *context)
+        stack_id = context[-1]
         for output in outputs:
-            has_attribute = "Fn::GetAtt" in str(declared[output["OutputKey"]])
-            if has_attribute and any(value in output["OutputValue"] for value in hidden):
+            sources = re.findall(r'"Fn::GetAtt": \[?"(\w+)', json.dumps(declared[output["OutputKey"]]))
+            if any((stack_id, logical_id) in hidden for logical_id in sources):
                 output["OutputValue"] = _MASK
         return outputs, exports
 

@@ -103,6 +103,19 @@ fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they
 }
 
 #[test]
+fn an_unknown_attribute_hides_nothing_of_other_resources() {
+    let (world, name) = (world(), "AdoptBeside");
+    let mut resources = lookup();
+    resources["Login"] = setting(&attribute("Lookup", "AdminPassword"));
+    resources["Jobs"] = json!({ "Type": "AWS::SQS::Queue", "DependsOn": "Login" });
+    resources["Places"] = setting(&json!({ "Fn::Sub": "${Jobs.Arn} ${Jobs.QueueName} ${Login.Arn}" }));
+    create(&world, name, &json!({ "Resources": resources }));
+    assert_eq!(adopt(&world, &[name]).word(), "deployed");
+    assert_eq!(world.row(name, "Places")["properties"]["Value"], value(&world, name, "Places"));
+    assert_eq!(world.find(value(&world, name, "Login").as_str().unwrap()), Vec::<String>::new());
+}
+
+#[test]
 fn an_attribute_that_its_handler_hides_stays_unknown() {
     let world = world();
     let name = "AdoptNoEcho";
