@@ -219,18 +219,53 @@ fn a_wait_condition_remains_with_its_handle() {
     assert_eq!(settled(world.aws.api(), name), None);
 }
 
+fn protect(world: &World, stack: &str, logical_id: &str) {
+    let protected = format!("LogicalResourceId/{logical_id}");
+    let policy = json!({ "Statement": [
+        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
+        { "Effect": "Deny", "Action": "Update:Delete", "Principal": "*", "Resource": protected },
+    ] });
+    let request = [("StackName", stack), ("StackPolicyBody", &policy.to_string())];
+    world.aws.api().query(Query::CloudFormation, "SetStackPolicy", &request).unwrap();
+}
+
+#[test]
+fn the_successor_of_a_protected_resource_is_protected_too() {
+    let (world, name) = (world(), "AdoptHeir");
+    let resources = |queue: &str| json!({ "Orders": { "Type": "AWS::SQS::Queue", "Properties": { "QueueName": queue } } });
+    create(&world, name, &json!({ "Resources": resources("heir-1") }));
+    protect(&world, name, "Orders");
+    take_over(&world, name);
+    let allowed = json!({ "allowDataLoss": [format!("{name}.Orders")] });
+    assert_eq!(world.deploy_with(Stack::with(name, &resources("heir-2")), allowed).word(), "deployed");
+    world.try_deploy(Stack::with(name, &resources("heir-3"))).refused("DataLossRefused");
+    assert!(world.queue_lives(&world.physical_id(name, "Orders")));
+}
+
+#[test]
+fn a_protected_nested_stack_is_not_removed_without_a_permission() {
+    let (world, name) = (world(), "AdoptKeptChild");
+    let bucket = world.aws.uploads_bucket();
+    let child = json!({ "Resources": { "Note": setting(&json!("inside")) } });
+    world.aws.api().put_object(bucket, "kept.json", child.to_string().as_bytes()).unwrap();
+    let url = format!("https://s3.us-east-1.amazonaws.com/{bucket}/kept.json");
+    let alone = json!({ "Note": setting(&json!("outside")) });
+    let mut resources = alone.clone();
+    resources["Child"] =
+        json!({ "Type": "AWS::CloudFormation::Stack", "Properties": { "TemplateURL": url } });
+    create(&world, name, &json!({ "Resources": resources }));
+    protect(&world, name, "Child");
+    take_over(&world, name);
+    world.try_deploy(Stack::with(name, &alone)).refused("DataLossRefused");
+}
+
 #[test]
 fn a_release_protects_what_the_stack_policy_has_protected() {
     let world = world();
     let name = "AdoptPolicyBack";
     let queue = json!({ "Type": "AWS::SQS::Queue" });
     create(&world, name, &json!({ "Resources": { "Orders": queue, "Scratch": queue } }));
-    let policy = json!({ "Statement": [
-        { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
-        { "Effect": "Deny", "Action": "Update:Delete", "Principal": "*", "Resource": "LogicalResourceId/Orders" },
-    ] });
-    let request = [("StackName", name), ("StackPolicyBody", &policy.to_string())];
-    world.aws.api().query(Query::CloudFormation, "SetStackPolicy", &request).unwrap();
+    protect(&world, name, "Orders");
     take_over(&world, name);
     give_back(&world, name);
     let policy: Value = ask(&world, "GetStackPolicy", name, "StackPolicyBody").parse().unwrap();

@@ -275,6 +275,9 @@ impl Deploy<'_> {
         state.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
         state.set_deletion_policy(resource.deletion_policy);
         state.set_update_replace_policy(resource.update_replace_policy);
+        if let Some(adoption) = self.adoption {
+            state.set_protected(adoption.stack.protected.contains(path));
+        }
         if before.as_ref() == Some(&state) {
             return Ok(StepEnd::Unchanged);
         }

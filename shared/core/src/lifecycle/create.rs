@@ -94,6 +94,8 @@ impl Deploy<'_> {
             .map(|(_, new)| former.map_or(Name::New(new), Name::Former));
         let mut state = target.after(&ResourceState::new(target.type_name(), ""));
         state.set_generation(generation);
+        // A stack policy protects a logical id, whichever resource has it.
+        state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
         let mark = || digest(&json!([engine.settings.budget.nonce, stack.key.stack, logical_id, generation]));
         let mark = (!target.by_type.can_import()).then(mark);
         state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
