@@ -23,8 +23,8 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack};
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
-use cdkd_core::state::Import;
 use cdkd_core::state::tree::key_of;
+use cdkd_core::state::{Import, Record};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use cdkd_http::Failure;
 use serde_json::{Map, Value};
@@ -51,7 +51,7 @@ impl Client {
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation could not manage the stack, and with `StackNotFound` if nobody has it.
     pub async fn plan_release(&self, root: &RecordKey) -> Result<Vec<HandBack>> {
-        let records = self.records(root).await?;
+        let mut records = self.records(root).await?;
         let stack = self.released(&root.region, root.stack.as_str());
         if stack.is_being_adopted().await? {
             return stack.check_undoing(root, &records).await.map(|()| Vec::new());
@@ -76,6 +76,9 @@ impl Client {
         }
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
+        for record in records.values_mut() {
+            self.compare_remains(&root.region, record).await?;
+        }
         let plans = plan::release(&self.account.parse()?, root, &records, &revision)?;
         for (path, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
@@ -85,6 +88,19 @@ impl Client {
             plan::check_current_imports(&key_of(root, path), record, &exports)?;
         }
         Ok(plans)
+    }
+
+    /// Compares the resources that have remained in a stack of CloudFormation with what its record says about them.
+    async fn compare_remains(&self, region: &Region, record: &mut Record) -> Result<()> {
+        let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
+        let Some(name) = stack_id.split('/').nth(1) else { return Ok(()) };
+        let stack = self.released(region, name);
+        let exists =
+            stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
+        let template = if exists { stack.template().await? } else { None };
+        let remains = template.as_ref().map(Remains::of_template).unwrap_or_default();
+        remains.correct(name, record);
+        Ok(remains.check_release(name, record)?)
     }
 
     /// Returns the exports of those of the stacks that cdkd has on record.

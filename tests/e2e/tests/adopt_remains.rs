@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{Stack, World, setting, world};
+use cdkd_e2e::{App, Stack, World, setting, world};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -70,30 +70,114 @@ fn private_types_remain_with_cloudformation_and_are_updated_and_deleted_there() 
     assert_eq!((settled(world.aws.api(), name), world.queues(name)), (None, 0));
 }
 
-#[test]
-fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
-    let world = world();
-    let name = "AdoptBuild";
-    let template = |description: &str| {
-        let project = json!({
-            "Description": description,
-            "ServiceRole": attribute("Role", "Arn"),
-            "Artifacts": { "Type": "NO_ARTIFACTS" },
-            "Source": { "Type": "NO_SOURCE", "BuildSpec": "version: 0.2" },
-            "Environment": { "Type": "LINUX_CONTAINER", "ComputeType": "BUILD_GENERAL1_SMALL", "Image": "any" },
-        });
-        json!({ "Resources": {
+fn with_project(description: &str) -> Value {
+    let project = json!({
+        "Description": description,
+        "ServiceRole": attribute("Role", "Arn"),
+        "Artifacts": { "Type": "NO_ARTIFACTS" },
+        "Source": { "Type": "NO_SOURCE", "BuildSpec": "version: 0.2" },
+        "Environment": { "Type": "LINUX_CONTAINER", "ComputeType": "BUILD_GENERAL1_SMALL", "Image": "any" },
+    });
+    json!({ "Resources": {
             "Role": role("codebuild"),
             "Project": { "Type": "AWS::CodeBuild::Project", "Properties": project },
             "Place": setting(&attribute("Project", "Arn")),
         } })
+}
+
+/// Returns the function that asks `CodeBuild` for the project that a stack has now.
+fn project_of<'w>(world: &'w World, stack: &str) -> impl Fn() -> Value + 'w {
+    let request = json!({ "names": [world.physical_id(stack, "Project")] });
+    move || world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].take()
+}
+
+#[test]
+fn a_project_is_changed_and_deleted_after_somebody_has_deleted_its_stack() {
+    let world = world();
+    for (name, is_changed) in [("AdoptOrphan", true), ("AdoptWaif", false)] {
+        create(&world, name, &with_project("first"));
+        take_over(&world, name);
+        world.aws.api().query(Query::CloudFormation, "DeleteStack", &[("StackName", name)]).unwrap();
+        assert_eq!(settled(world.aws.api(), name), None);
+        let project = project_of(&world, name);
+        if is_changed {
+            world.deploy(Stack::new(name, &with_project("second")));
+            assert_eq!(project()["description"], "second");
+        }
+        world.destroy(name);
+        assert_eq!(project(), Value::Null);
+    }
+}
+
+#[test]
+fn a_project_with_a_reference_to_a_secret_is_adopted_and_updated() {
+    let (world, name) = (world(), "AdoptBuildToken");
+    let secret = json!({ "Name": "build-token", "SecretString": "token-of-the-build" });
+    world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let template = |description: &str| {
+        let mut template = with_project(description);
+        template["Resources"]["Project"]["Properties"]["Environment"]["EnvironmentVariables"] =
+            json!([{ "Name": "TOKEN", "Value": "{{resolve:secretsmanager:build-token}}" }]);
+        template
     };
     create(&world, name, &template("first"));
-    assert_eq!(adopt(&world, &[name]).word(), "deployed");
-    let request = json!({ "names": [world.physical_id(name, "Project")] });
-    let project =
-        || world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].take();
+    take_over(&world, name);
     world.deploy(Stack::new(name, &template("second")));
+    assert_eq!(project_of(&world, name)()["description"], "second");
+    assert_eq!(world.find("token-of-the-build"), Vec::<String>::new());
+}
+
+#[test]
+fn a_stack_is_not_released_while_another_one_has_its_remaining_resource() {
+    let (world, name) = (world(), "AdoptMover");
+    let check = json!({ "Type": "Acme::Monitoring::Check", "Properties": { "Target": "shop" } });
+    let note = setting(&json!("stays"));
+    create(&world, name, &json!({ "Resources": { "Check": check, "Note": note } }));
+    take_over(&world, name);
+    let app = App::from([
+        Stack::with(name, &json!({ "Note": note })),
+        Stack::with("AdoptHost", &json!({ "Check": check })),
+    ]);
+    let run = world.deploy_with(app, json!({ "moveResources": "auto" }));
+    assert!(run.says("`cdkdctl release` is refused until it moves back"), "{}", run.outcome);
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(!succeeded && said.contains("belongs to it no longer"), "{said}");
+    world.destroy("AdoptHost");
+    give_back(&world, name);
+}
+
+#[test]
+fn a_provider_of_identities_with_another_url_is_replaced_by_cdkd() {
+    let (world, name) = (world(), "AdoptIssuer");
+    let resources = |url: &str| {
+        let mut resources = lookup();
+        let code = &mut resources["Handler"]["Properties"]["Code"]["ZipFile"];
+        *code = code.as_str().unwrap().replace("'lookup')", "event['ResourceProperties']['Url'])").into();
+        resources["Lookup"]["Type"] = json!("Custom::AWSCDKOpenIdConnectProvider");
+        resources["Lookup"]["Properties"]["Url"] = json!(url);
+        resources["Issuer"] = setting(&json!({ "Ref": "Lookup" }));
+        resources
+    };
+    create(&world, name, &json!({ "Resources": resources("first") }));
+    take_over(&world, name);
+    let mut failing = resources("second");
+    failing["Broken"] = json!({ "Type": "AWS::SQS::Queue", "DependsOn": "Issuer", "Properties": { "QueueName": "not a name" } });
+    assert!(!world.try_deploy(Stack::with(name, &failing)).outcome.succeeded());
+    assert_eq!(value(&world, name, "Issuer"), "first");
+    assert_eq!(id_in_cloudformation(&world, name, "Lookup"), "first");
+
+    let run = world.deploy(Stack::with(name, &resources("second")));
+    assert!(run.says("its successor will not be there"), "{}", run.outcome);
+    assert_eq!((value(&world, name, "Issuer"), settled(world.aws.api(), name)), (json!("second"), None));
+}
+
+#[test]
+fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
+    let (world, name) = (world(), "AdoptBuild");
+    create(&world, name, &with_project("first"));
+    take_over(&world, name);
+    let project = project_of(&world, name);
+    world.deploy(Stack::new(name, &with_project("second")));
     assert_eq!(
         (&project()["description"], &project()["arn"]),
         (&json!("second"), &value(&world, name, "Place"))

@@ -22,7 +22,7 @@ impl Provider for ServiceProvider<'_> {
             let (type_name, identifier) = (task.type_name, task.identifier);
             if let Some(state) = call.state.filter(|_| task.operation == Operation::Update) {
                 // A refusal may repeat a secret that the resource has, although the call does not send it.
-                secrets.read_secrets(&state.lifted()).await;
+                secrets.recognize(state).await;
             }
             let request = async {
                 services.check_may_change(type_name)?;

@@ -177,10 +177,9 @@ impl RemainingResource<'_> {
 
     /// Returns the attributes that the stack shows, or `None` if it does not have the resource.
     pub async fn read(&self, type_name: &str) -> ProviderResult<Option<Value>> {
-        let Some(found) = self.find().await? else { return Ok(None) };
-        if !self.exists(&found).await? {
-            return Ok(None);
-        }
+        // An update that is under way may be rolled back.
+        let has_it = |found: &Found| found.template["Resources"].get(self.address.logical_id).is_some();
+        let Some(found) = self.wait().await?.filter(has_it) else { return Ok(None) };
         self.attributes(type_name, &found).await.map(Some)
     }
 

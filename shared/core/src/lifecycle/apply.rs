@@ -19,6 +19,7 @@ use crate::plan::restoration::Restoration;
 use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Fault, Subject, choose, schema_of};
+use crate::references::remains::Address;
 use crate::resource_types::facts;
 use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
@@ -298,7 +299,9 @@ impl Deploy<'_> {
         let (node, tags) = self
             .evaluate(|known| Ok((self.tree.properties(logical_id, known)?, self.tree.tags(path, known)?)))
             .await?;
-        plan::check_service_only(&resource.type_name, &node).map_err(|error| error.place(&place))?;
+        let has_remained = step.before.as_ref().is_some_and(|state| Address::of(state).is_some());
+        let remains = self.adoption.is_some() || has_remained && step.operation != Operation::Replace;
+        plan::check_service_only(&resource.type_name, &node, remains).map_err(|error| error.place(&place))?;
         let dependencies = self.needs.get(logical_id).cloned().unwrap_or_default();
         let is_unfinished = |id: &String| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
         let (body, placeholders) = match SecretPlaceholders::of(&node) {

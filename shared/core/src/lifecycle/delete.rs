@@ -118,6 +118,12 @@ impl Engine<'_> {
     ) -> Result<StepEnd> {
         let mut recorded = recorded.clone();
         let is_deleted = plan::is_deleting(policy, recorded.state.resource_type());
+        if is_deleted
+            && let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await?
+        {
+            finish!(self.change(recorded.becomes(state.clone())).await?);
+            recorded.state = state;
+        }
         // Without the resource state, no later run would know a single-resource stack.
         if !is_deleted
             && !self.host.provider(choose(Subject::Existing(&recorded.state))).retain(&recorded.state).await

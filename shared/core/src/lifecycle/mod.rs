@@ -16,6 +16,7 @@ mod moves;
 mod phases;
 
 mod recover;
+mod remains;
 mod restore;
 mod snapshots;
 mod step_log;

@@ -45,6 +45,11 @@ impl Target<'_> {
 impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        let outside = Box::pin(self.outside_of_stack(state, Operation::Update)).await?;
+        if let Some(state) = &outside {
+            finish!(self.change(vec![put(target.logical_id, state.clone())]).await?);
+        }
+        let state = outside.as_ref().unwrap_or(state);
         if target.by_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await
         } else if choose(Subject::Existing(state)).takes_all_properties() {

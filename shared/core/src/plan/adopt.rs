@@ -9,6 +9,7 @@ use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
 use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
+use crate::references::remains::Address;
 use crate::schema;
 use crate::state::Record;
 use crate::state::tree::parts;
@@ -54,6 +55,33 @@ pub fn adopt(plan: &mut Plan, there: &IndexMap<String, String>) -> Result<()> {
         ));
     }
     Error::all(errors)
+}
+
+/// Warns of a step that replaces a remaining resource. CloudFormation cannot import its successor.
+pub(super) fn warning_of_replacement(step: &Step) -> Option<String> {
+    let Address { stack, .. } = Address::of(step.before.as_ref()?)?;
+    (step.operation == Operation::Replace).then(|| {
+        format!(
+            "`{}` has remained in the stack `{stack}` of CloudFormation, and its successor will not be there; `cdkdctl release` may then be refused",
+            step.id
+        )
+    })
+}
+
+/// Warns of remaining resources that have just got another logical id or another stack. CloudFormation cannot follow them.
+pub(super) fn warnings_of_moves(tree: &StackTree<'_>, record: &Record) -> Vec<String> {
+    let warning = |id: &str| {
+        let address = Address::of(record.view(id)?)?;
+        let (path, logical_id) = parts(id);
+        let stack = tree.stack(path).ok()?.pseudo.stack_id.split('/').nth(1)?;
+        (address != Address { stack, logical_id }).then(|| {
+            format!(
+                "`{id}` stays in the stack `{}` of CloudFormation as `{}`; `cdkdctl release` is refused until it moves back",
+                address.stack, address.logical_id
+            )
+        })
+    };
+    record.arrivals().filter_map(warning).collect()
 }
 
 /// Checks the plan of an adoption: every resource that CloudFormation has is in it, and all values can be known. `there` is that

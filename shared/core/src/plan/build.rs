@@ -23,6 +23,7 @@ use super::{
 };
 use crate::error::{Error, Result};
 use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
+use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
 use crate::schedule::reachable;
 use crate::schema::{self, TypeSchema};
@@ -44,7 +45,7 @@ pub fn build(
     imports: &dyn Imports,
     recreate: &[String],
 ) -> Result<Plan> {
-    build_restoring(tree, record, imports, recreate, None)
+    build_restoring(tree, record, imports, recreate, None, false)
 }
 
 /// Like [`build`]. In a rollback, it takes the resources of the release into use again.
@@ -57,6 +58,7 @@ pub fn build_restoring(
     imports: &dyn Imports,
     recreate: &[String],
     restoration: Option<&Restoration>,
+    is_adoption: bool,
 ) -> Result<Plan> {
     let own = tree.dependencies()?;
     let needs = nested::graph(tree, &own);
@@ -73,6 +75,7 @@ pub fn build_restoring(
         imports,
         recreate,
         restoration,
+        is_adoption,
         pins: Pins { tree, needs: &own, record },
         warnings: RefCell::default(),
         schemas: RefCell::default(),
@@ -102,6 +105,7 @@ pub fn build_restoring(
                 doubts.extend(planned_values.met.get().map(|doubt| (id.clone(), doubt)));
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(warning_about_kept_values(&step));
+                warnings.extend(super::adopt::warning_of_replacement(&step));
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,
@@ -110,6 +114,7 @@ pub fn build_restoring(
     }
     Error::all(errors)?;
     warnings.extend(planner.warnings.take());
+    warnings.extend(super::adopt::warnings_of_moves(tree, record));
 
     let ids: HashSet<String> = applies.iter().map(|step| step.id.clone()).collect();
     for step in &mut applies {
@@ -156,6 +161,7 @@ pub(super) struct Planner<'p> {
     pub imports: &'p dyn Imports,
     recreate: &'p [String],
     restoration: Option<&'p Restoration>,
+    is_adoption: bool,
     pins: Pins<'p>,
     /// The warnings about resources that stay although they no longer fit.
     warnings: RefCell<Vec<String>>,
@@ -245,7 +251,9 @@ impl Planner<'_> {
 
         let desired = self.tree.properties(id, self.known())?;
         check_names(schema, &desired)?;
-        check_service_only(&resource.type_name, &desired)?;
+        let remains = self.is_adoption || same_type.is_some_and(|state| Address::of(state).is_some());
+        check_service_only(type_name, &desired, remains)?;
+        let as_new_resource = check_service_only(type_name, &desired, self.is_adoption);
         let met_change = self.planned_values.met.get().is_some();
         let tags = self.tree.tags(parts(id).0, self.known())?;
         let state = self.record.view(id);
@@ -285,6 +293,9 @@ impl Planner<'_> {
                 RequiredChange::Same => return Ok(None),
             },
         };
+        if operation == Operation::Replace {
+            as_new_resource?;
+        }
         if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
             check_parts(type_name, &desired)?;
         }

@@ -277,14 +277,21 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
             "remove the wait condition from the app, and deploy it once more with cdkd",
         );
     }
-    let has_remained = Address::of(state).is_some();
-    if has_remained || is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
+    if let Some(Address { stack, logical_id: former }) = Address::of(state) {
+        return refused(
+            format!(
+                "`{logical_id}` of {key} has remained in the stack `{stack}` of CloudFormation as `{former}`, and cannot move there"
+            ),
+            "move it back to that stack and that logical id first",
+        );
+    }
+    if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
         if is_only_a_note(type_name, state.physical_id(), state.properties()) {
             return Ok(Way::Anew);
         }
         return refused(
             format!(
-                "CloudFormation already has `{logical_id}` of {key} in another stack, and cannot move a resource of the type {type_name}"
+                "CloudFormation can neither import `{logical_id}` of {key} nor move it from another stack, because of its type {type_name}"
             ),
             "the stack has to stay with cdkd as long as the app has this resource",
         );
@@ -629,7 +636,7 @@ mod tests {
     #[test]
     fn what_cloudformation_could_not_manage_stays_with_cdkd() {
         for (type_name, part) in
-            [("AWS::DocDB::DBCluster", "already has `R`"), (WAIT_CONDITION, "signals of `R`")]
+            [("AWS::DocDB::DBCluster", "nor move it"), (WAIT_CONDITION, "signals of `R`")]
         {
             let error = plan(&[("R", type_name, "r", json!({}))], &json!({})).unwrap_err();
             assert!(error.code() == Code::CannotRelease && error.message().contains(part), "{error}");

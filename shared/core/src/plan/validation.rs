@@ -108,10 +108,11 @@ pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
 }
 
 /// Refuses properties that cdkd cannot set, because Cloud Control does not support the type, and the code for
-/// its service does not know them. That code gets no secrets.
-pub fn check_service_only(type_name: &str, desired: &Node) -> Result<()> {
+/// its service does not know them. That code gets no secrets. It is not needed for a resource that `remains` with CloudFormation.
+pub fn check_service_only(type_name: &str, desired: &Node, remains: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
-    let is_made_by_cloudformation = is_made_by_cloudformation(type_name);
+    let is_made_by_cloudformation =
+        is_made_by_cloudformation(type_name) || remains && services::is_only_way(type_name);
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
     if !services::is_only_way(type_name) && !is_made_by_cloudformation && !has_attributes {

@@ -7,7 +7,8 @@ use serde_json::{Map, Value, json};
 
 use super::extract::digest;
 use crate::error::{Code, Error, Result};
-use crate::state::ResourceState;
+use crate::schema;
+use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::TRANSFORM;
 use crate::template::for_cloudformation::macros;
 use crate::value::MASK;
@@ -118,6 +119,36 @@ impl Remains {
         self.resources.contains_key(logical_id)
     }
 
+    /// Takes the stack `name` from the resources on record that it does not have any more.
+    pub fn correct(&self, name: &str, record: &mut Record) {
+        let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
+        let lost = record.resources().filter(|(_, state)| Address::of(state).is_some_and(is_lost));
+        let lost: Vec<_> = lost.map(|(id, state)| (id.to_owned(), state.clone())).collect();
+        for (id, mut state) in lost {
+            state.leave_stack();
+            record.put_resource(&id, state);
+        }
+    }
+
+    /// Refuses to give the stack `name` the template of the app while it has a resource that the `record` does not have there.
+    /// The resource would leave the stack, through which its new owner reaches it.
+    ///
+    /// # Errors
+    /// Returns `CannotRelease`.
+    pub fn check_release(&self, name: &str, record: &Record) -> Result<()> {
+        let is_on_record = |logical_id: &str| {
+            let place = Address { stack: name, logical_id };
+            record.resources().any(|(_, state)| Address::of(state) == Some(place))
+        };
+        let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
+        let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
+        let message = format!(
+            "`{stranger}` has remained in the stack `{name}` of CloudFormation, but belongs to it no longer"
+        );
+        let hint = "if it has moved to another stack, move it back; if its delete is pending, deploy the app once more";
+        Err(Error::new(Code::CannotRelease, message).hint(hint))
+    }
+
     /// Returns the template of a proxy stack with these resources.
     pub fn add_to(&self, mut template: Value) -> Value {
         for (section, content) in [("Resources", &self.resources), ("Outputs", &self.outputs)] {
@@ -173,6 +204,10 @@ impl Remains {
             }
             if name == logical_id {
                 resource["DeletionPolicy"] = json!("Retain");
+            }
+            // If a handler makes a new resource although the plan has not foreseen it, others may still use the old one.
+            if schema::is_custom(resource["Type"].as_str().unwrap_or_default()) {
+                resource["UpdateReplacePolicy"] = json!("Retain");
             }
             self.resources.insert(name.clone(), resource);
         }

@@ -16,8 +16,9 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: APPLICATION, needed_macro: Some(("Location", "AWS::Serverless-")), ..ORDINARY },
     TypeFacts {
         name: "Custom::AWSCDKOpenIdConnectProvider",
-        // The handler of CDK refuses to create a provider of identities that exists.
+        // The handler of CDK refuses to create a provider of identities that exists, and makes a new one for another URL.
         is_created_once: true,
+        replaced_because: Some(|before, desired| (before["Url"] != desired["Url"]).then_some("Url")),
         ..ORDINARY
     },
     TypeFacts {

@@ -202,6 +202,10 @@ impl ResourceState {
         self.change_own(|own| own.stack.set(Some(stack.to_owned())));
     }
 
+    pub fn leave_stack(&mut self) {
+        self.change_own(|own| own.stack.set(None));
+    }
+
     /// Whether the policy of an adopted stack has kept the resource from being replaced or deleted.
     pub fn is_protected(&self) -> bool {
         !self.own().protected.is_absent()

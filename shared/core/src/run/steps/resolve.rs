@@ -429,8 +429,14 @@ impl UnplannedStack {
     /// published is refused before anything is touched.
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
-        let mut plan =
-            plan::build_restoring(&tree, &self.record, imported, &self.recreate, self.restoration())?;
+        let mut plan = plan::build_restoring(
+            &tree,
+            &self.record,
+            imported,
+            &self.recreate,
+            self.restoration(),
+            self.adopted.is_some(),
+        )?;
         if let Some(adopted) = &self.adopted {
             plan::adopt(&mut plan, &adopted.resources)?;
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;

@@ -1,0 +1,53 @@
+//! Goes on with a resource that has [remained](crate::references::remains) in a stack which does not have it any more.
+//!
+//! Somebody may have deleted that stack, which retains its resources. CloudFormation also gives up a resource that it fails to delete.
+
+use super::engine::Engine;
+use crate::error::{Code, Error, Result};
+use crate::provider::single_resource_stack::is_needed;
+use crate::references::remains::Address;
+use crate::services::{Operation, deletes};
+use crate::state::ResourceState;
+use crate::template::cloudformation_only::WAIT_CONDITION;
+
+impl Engine<'_> {
+    /// Returns the state with which cdkd changes or deletes such a resource by itself, or `None` if its stack still has it.
+    ///
+    /// # Errors
+    /// Returns `ProvisioningFailed` if only CloudFormation could do that.
+    pub(super) async fn outside_of_stack(
+        &self,
+        state: &ResourceState,
+        operation: Operation,
+    ) -> Result<Option<ResourceState>> {
+        let Some(address) = Address::of(state) else { return Ok(None) };
+        if self.read(state, state.resource_type(), &address.to_string()).await?.is_some() {
+            return Ok(None);
+        }
+        if needs_cloudformation(state, operation) {
+            return Err(out_of_reach(address, state));
+        }
+        let mut state = state.clone();
+        state.leave_stack();
+        Ok(Some(state))
+    }
+}
+
+fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
+    let type_name = state.resource_type();
+    if operation != Operation::Delete {
+        // The code for a service gets no secrets.
+        return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
+    }
+    let has_own_delete = deletes::identifiers(type_name, state.physical_id(), state.properties()).is_some();
+    is_needed(type_name, state.properties()) && !has_own_delete && type_name != WAIT_CONDITION
+}
+
+fn out_of_reach(Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
+    let message = format!(
+        "the stack `{stack}` of CloudFormation no longer has `{logical_id}`, and cdkd can reach `{}` only through it",
+        state.physical_id()
+    );
+    let hint = "delete it yourself if it still exists, and let cdkd forget it with `cdkdctl release --resource` or `cdkdctl destroy --retain`";
+    Error::new(Code::ProvisioningFailed, message).hint(hint)
+}
