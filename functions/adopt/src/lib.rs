@@ -62,23 +62,30 @@ enum Status {
 /// See `docs/contracts.md` for payload and response.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { action, run, stacks } = parse_payload(payload, "adopt")?;
-    let way_back = way_back(&stacks);
     let response = match action {
         // Nothing has changed yet, so there is nothing to undo.
         Action::Check => return respond(&Box::pin(check_all(&invocation, run, &stacks)).await?),
-        Action::Retain => Box::pin(retain_all(&invocation, &run, stacks)).await,
-        Action::Delete => Box::pin(delete_all(&invocation, run, stacks)).await,
+        Action::Retain => Box::pin(retain_all(&invocation, &run, stacks.clone())).await,
+        Action::Delete => Box::pin(delete_all(&invocation, run, stacks.clone())).await,
     };
-    respond(&response.map_err(|error| {
-        let way_on = error.hint_text().unwrap_or("start the adoption again").to_owned();
-        error.hint(format!("{way_on}; {way_back}"))
-    })?)
+    match response {
+        Ok(response) => respond(&response),
+        Err(error) => Err(with_way_back(error, &invocation, &stacks).await),
+    }
 }
 
-fn way_back(stacks: &[StackTreeIds]) -> String {
-    let names: Vec<&str> = stacks.iter().filter_map(|stack| Some(stack_name(stack.ids.first()?))).collect();
-    let region = stacks.first().map(|stack| stack.region.as_str()).unwrap_or_default();
-    how_to_undo(&names.join(" "), region)
+/// Adds to an error how to undo the adoption of the stacks that CloudFormation has not given up yet.
+async fn with_way_back(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
+    let mut unfinished = Vec::new();
+    for stack in stacks {
+        let Some(name) = stack.ids.first().map(|id| stack_name(id)) else { continue };
+        if invocation.cloudformation.has_resources(&stack.region, name).await.unwrap_or(true) {
+            unfinished.push(name);
+        }
+    }
+    let Some(stack) = stacks.first().filter(|_| !unfinished.is_empty()) else { return error };
+    let way_on = error.hint_text().unwrap_or("start the adoption again").to_owned();
+    error.hint(format!("{way_on}; {}", how_to_undo(&unfinished.join(" "), stack.region.as_str())))
 }
 
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {

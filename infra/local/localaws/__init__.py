@@ -11,9 +11,9 @@ def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
     from . import (admin, alarms, cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
                    durations, ec2, ecr, events, exports, expressions, function_logs, functions, guardrails, handler_roles, iam,
-                   invented_types, kms, lambda_versions, lingering, macros, provisioners, quotas, rds, recent, rest_apis,
-                   signatures, rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy, stepfunctions,
-                   stack_outputs, stack_parameters, sts, waits)
+                   invented_types, kms, lambda_versions, lingering, macros, property_values, provisioners, quotas, rds, recent,
+                   rest_apis, signatures, rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy,
+                   stepfunctions, stack_outputs, stack_parameters, sts, waits)
 
     speed.install()
     provisioners.install()
@@ -40,6 +40,7 @@ def install() -> None:
     sts.install()
     cloudformation.install()
     custom_resources.install()
+    property_values.install()
     macros.install()
     invented_types.install()
     exports.install()

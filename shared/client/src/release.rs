@@ -30,7 +30,7 @@ use cdkd_http::Failure;
 use serde_json::{Map, Value};
 
 pub use self::adoption::InCloudFormation;
-use self::change_sets::{change_set_name, parameters, refuse_replacements, tags};
+use self::change_sets::{Settings, change_set_name, refuse_replacements};
 use self::stack::{is_complete, status};
 use crate::Client;
 use crate::error::{Error, Result};
@@ -197,9 +197,8 @@ impl Client {
         let exports = self.exports_of(&deployed.needs).await?;
         let stack = self.released(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
-        let changes = stack
-            .change_set(change_set, &deployed.preview(&exports), parameters(&deployed), Some(tags(&deployed)))
-            .await?;
+        let changes =
+            stack.change_set(change_set, &deployed.preview(&exports), Settings::of(&deployed)).await?;
         stack.discard(change_set).await?;
         refuse_replacements(&stack, &changes)
     }

@@ -254,6 +254,24 @@ fn an_adoption_is_not_undone_after_cdkd_has_changed_the_stack() {
 }
 
 #[test]
+fn an_adoption_is_not_undone_after_cdkd_has_deployed_another_parameter() {
+    let world = world();
+    let name = "AdoptUndoValue";
+    let template = |default: &str| {
+        let parameters = json!({ "Size": { "Type": "String", "Default": default } });
+        json!({ "Parameters": parameters, "Resources": { "P": setting(&json!({ "Ref": "Size" })) } })
+    };
+    create(&world, name, &template("1"));
+    let refusal =
+        world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
+    adopt(&world, &[name]).refused("AccessDenied");
+    drop(refusal);
+    world.deploy_with(Stack::new(name, &template("1")), json!({ "parameters": { name: { "Size": "2" } } }));
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(!succeeded && said.contains("finish the adoption"), "{said}");
+}
+
+#[test]
 fn in_the_folder_of_an_app_all_of_its_stacks_are_adopted_with_their_letters() {
     let world = world();
     let topic = json!({ "Type": "AWS::SNS::Topic", "Properties": { "TopicName": "adopt-orders", "DisplayName": "Aufträge" } });

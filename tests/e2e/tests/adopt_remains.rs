@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Stack, World, setting, world};
+use cdkd_fault_proxy::Rule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -88,7 +89,9 @@ fn with_project(description: &str) -> Value {
 /// Returns the function that asks `CodeBuild` for the project that a stack has now.
 fn project_of<'w>(world: &'w World, stack: &str) -> impl Fn() -> Value + 'w {
     let request = json!({ "names": [world.physical_id(stack, "Project")] });
-    move || world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].take()
+    move || {
+        world.aws.api().json(Json::CodeBuild, "BatchGetProjects", &request).unwrap()["projects"][0].clone()
+    }
 }
 
 #[test]
@@ -161,7 +164,9 @@ fn a_provider_of_identities_with_another_url_is_replaced_by_cdkd() {
     create(&world, name, &json!({ "Resources": resources("first") }));
     take_over(&world, name);
     let mut failing = resources("second");
-    failing["Broken"] = json!({ "Type": "AWS::SQS::Queue", "DependsOn": "Issuer", "Properties": { "QueueName": "not a name" } });
+    failing["Broken"] = json!({ "Type": "AWS::SQS::Queue", "DependsOn": "Issuer" });
+    let _denied =
+        world.rule(Rule::on("sqs", "CreateQueue").body("AdoptIssuer").answer(403, "AccessDenied", "no"));
     assert!(!world.try_deploy(Stack::with(name, &failing)).outcome.succeeded());
     assert_eq!(value(&world, name, "Issuer"), "first");
     assert_eq!(id_in_cloudformation(&world, name, "Lookup"), "first");

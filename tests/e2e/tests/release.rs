@@ -302,3 +302,17 @@ fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() 
     assert!(succeeded, "{said}");
     assert!(prune().word() == "unchanged" && world.aws.api().table(&name).unwrap().is_some());
 }
+
+#[test]
+fn a_release_that_would_replace_a_resource_is_refused() {
+    let world = world();
+    let name = "BackWithOwnId";
+    let unique = json!({ "Fn::Select": [2, { "Fn::Split": ["/", { "Ref": "AWS::StackId" }] }] });
+    let queue = json!({ "Type": "AWS::SQS::Queue", "Properties": { "QueueName": unique } });
+    world.deploy(Stack::with(name, &json!({ "Jobs": queue })));
+    let url = world.physical_id(name, "Jobs");
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(!succeeded && said.contains("would replace resources"), "{said}");
+    assert!(world.queue_lives(&url));
+    world.destroy(name);
+}

@@ -138,16 +138,20 @@ fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
 /// Adds to an error how to undo the adoption, if it has begun to change any of the stacks.
 async fn with_way_back(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
     let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
-    let way_back = how_to_undo(&stacks.stacks.join(" "), region);
     let way_on = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
+    if way_on.contains("cdkdctl release") {
+        return error;
+    }
+    let mut unfinished = Vec::new();
     for key in stacks.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
-        if !way_on.contains("cdkdctl release")
-            && client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted)
-        {
-            return error.hint(format!("{way_on}; {way_back}"));
+        if client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted) {
+            unfinished.push(key.stack.to_string());
         }
     }
-    error
+    if unfinished.is_empty() {
+        return error;
+    }
+    error.hint(format!("{way_on}; {}", how_to_undo(&unfinished.join(" "), region)))
 }
 
 /// Who agrees to a run without an app.

@@ -6,16 +6,18 @@ use aws_sdk_cloudformation::types::{
     ChangeAction, EvaluationType, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
 };
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
+use cdkd_core::json;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::check_releasable;
+use cdkd_core::plan::{Deployed, check_releasable};
 use cdkd_core::references::proxy::is_proxy;
+use cdkd_core::revision::Revision;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{NESTED, id};
 use cdkd_core::template::for_cloudformation::pins::{pinned, unpinned};
 use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, is_no_change, original};
 use serde_json::{Map, Value};
 
-use super::change_sets::{change_set_name, previous_parameters};
+use super::change_sets::{Settings, change_set_name};
 use super::stack::{capabilities, status};
 use super::{ReleasedStack, refused};
 use crate::Client;
@@ -97,12 +99,15 @@ impl<'c> ReleasedStack<'c> {
         };
         let revision = self.client.revision_of(root, records).await?.map_err(|_| refusal())?;
         check_releasable(root, records, &revision).map_err(|_| refusal())?;
+        if self.wait_until_idle().await?.is_some_and(|found| has_other_parameters(&found, &revision)) {
+            return Err(refusal());
+        }
         for (path, stack) in self.tree().await? {
             let adopted = unpinned(&stack.template().await?.unwrap_or_default());
             if revision
                 .templates
                 .get(&path)
-                .is_some_and(|deployed| properties(deployed) != properties(&adopted))
+                .is_some_and(|deployed| decisive_parts(deployed) != decisive_parts(&adopted))
             {
                 return Err(refusal());
             }
@@ -129,8 +134,8 @@ impl<'c> ReleasedStack<'c> {
         let (body, url) = self.body(&template).await?;
         let update =
             self.api.update_stack().stack_name(&self.name).set_template_body(body).set_template_url(url);
-        let update =
-            update.set_parameters(Some(previous_parameters(found, &template))).set_tags(found.tags.clone());
+        let settings = Settings::previous(found, &template);
+        let update = update.set_parameters(Some(settings.parameters)).set_tags(settings.tags);
         let update = update.set_stack_policy_body(self.policy_to_restore(adopting).await?);
         let sent =
             update.stack_policy_during_update_body(ONLY_MODIFY).set_capabilities(Some(capabilities())).send();
@@ -165,8 +170,8 @@ impl<'c> ReleasedStack<'c> {
         let mut changed = Vec::new();
         for template in [with_pins.clone(), pinned(&with_pins, &values)] {
             let change_set = change_set_name();
-            let parameters = previous_parameters(found, &template);
-            let previewed = self.change_set(&change_set, &template, parameters, found.tags.clone()).await?;
+            let previewed =
+                self.change_set(&change_set, &template, Settings::previous(found, &template)).await?;
             self.discard(&change_set).await?;
             changed = previewed
                 .into_iter()
@@ -185,10 +190,28 @@ impl<'c> ReleasedStack<'c> {
     }
 }
 
-/// Returns the properties of the resources of a template, by their logical ids.
-fn properties(template: &Value) -> Map<String, Value> {
+/// Returns what decides about the properties of the resources of a template.
+fn decisive_parts(template: &Value) -> (Map<String, Value>, [&Value; 2]) {
     let resources = template["Resources"].as_object().into_iter().flatten();
-    resources.map(|(logical_id, resource)| (logical_id.clone(), resource["Properties"].clone())).collect()
+    let properties =
+        resources.map(|(logical_id, resource)| (logical_id.clone(), resource["Properties"].clone()));
+    (properties.collect(), [&template["Mappings"], &template["Conditions"]])
+}
+
+/// Whether cdkd has deployed a parameter with another value than CloudFormation shows.
+fn has_other_parameters(stack: &Stack, revision: &Revision) -> bool {
+    let template = revision.templates.get("").cloned().unwrap_or_default();
+    let deployed = Deployed { template, parameters: revision.parameters.clone(), ..Deployed::default() };
+    let given = deployed.parameter_texts();
+    // CloudFormation trims the items of a list.
+    let items = |text: &str| text.split(',').map(|item| item.trim().to_owned()).collect::<Vec<_>>();
+    stack.parameters().iter().any(|parameter| {
+        let name = parameter.parameter_key().unwrap_or_default();
+        let declared = &deployed.template["Parameters"][name];
+        let value = given.get(name).cloned().or_else(|| json::scalar(&declared["Default"]));
+        let shown = parameter.parameter_value().filter(|shown| *shown != "****");
+        value.zip(shown).is_some_and(|(value, shown)| items(&value) != items(shown))
+    })
 }
 
 fn changes_resource(change: &ResourceChange, template: &Value) -> bool {

@@ -3,8 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use aws_sdk_cloudformation::types::{
-    ChangeAction, ChangeSetStatus, ChangeSetType, ExecutionStatus, Parameter, RequiresRecreation,
-    ResourceChange, ResourceChangeDetail, Stack, Tag,
+    ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, ExecutionStatus, Parameter,
+    RequiresRecreation, ResourceChange, ResourceChangeDetail, Stack, Tag,
 };
 use cdkd_core::plan::Deployed;
 use serde_json::Value;
@@ -13,21 +13,52 @@ use super::stack::{PAUSE, capabilities};
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
+/// What a stack has besides its template.
+pub(super) struct Settings {
+    pub parameters: Vec<Parameter>,
+    pub tags: Option<Vec<Tag>>,
+    /// Without them, the stack keeps its topics.
+    topics: Option<Vec<String>>,
+}
+
+impl Settings {
+    /// Returns those with which cdkd has deployed a stack.
+    pub fn of(deployed: &Deployed) -> Self {
+        let parameter =
+            |(name, value)| Parameter::builder().parameter_key(name).parameter_value(value).build();
+        let tags = deployed.tags.iter().filter_map(|(name, value)| Some((name, value.as_str()?)));
+        let tags = tags.map(|(name, value)| Tag::builder().key(name).value(value).build());
+        Self {
+            parameters: deployed.parameter_texts().into_iter().map(parameter).collect(),
+            tags: Some(tags.collect()),
+            topics: Some(deployed.notification_arns.clone()).filter(|topics| !topics.is_empty()),
+        }
+    }
+
+    /// Returns those that a stack has, with the parameters that a template declares.
+    pub fn previous(stack: &Stack, template: &Value) -> Self {
+        let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
+        let declared = names.filter(|name| template["Parameters"].get(name).is_some());
+        let parameter = |name| Parameter::builder().parameter_key(name).use_previous_value(true).build();
+        Self { parameters: declared.map(parameter).collect(), tags: stack.tags.clone(), topics: None }
+    }
+}
+
 impl ReleasedStack<'_> {
     /// Creates a change set that gives the stack a template, and returns what it would change.
     pub(super) async fn change_set(
         &self,
         change_set: &str,
         template: &Value,
-        parameters: Vec<Parameter>,
-        tags: Option<Vec<Tag>>,
+        settings: Settings,
     ) -> Result<Vec<ResourceChange>> {
         let (body, url) = self.body(template).await?;
         let doing = format!("give {self} its template");
         let create = self.api.create_change_set().stack_name(&self.name).change_set_name(change_set);
         let create = create.change_set_type(ChangeSetType::Update);
         let create = create.set_template_body(body).set_template_url(url);
-        let create = create.set_parameters(Some(parameters)).set_tags(tags);
+        let create = create.set_parameters(Some(settings.parameters)).set_tags(settings.tags);
+        let create = create.set_notification_arns(settings.topics);
         let created = create.set_capabilities(Some(capabilities())).send().await;
         created.map_err(|error| Error::of_sdk(&error, &doing))?;
         let changes = self.changes(change_set, &doing).await?;
@@ -77,31 +108,16 @@ pub(super) fn change_set_name() -> String {
     format!("cdkd-release-{}", now.as_millis())
 }
 
-pub(super) fn parameters(deployed: &Deployed) -> Vec<Parameter> {
-    let parameter = |(name, value)| Parameter::builder().parameter_key(name).parameter_value(value).build();
-    deployed.parameter_texts().into_iter().map(parameter).collect()
-}
-
-/// Returns the parameters that keep the values of a stack, as far as a template declares them.
-pub(super) fn previous_parameters(stack: &Stack, template: &Value) -> Vec<Parameter> {
-    let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
-    let declared = names.filter(|name| template["Parameters"].get(name).is_some());
-    declared.map(|name| Parameter::builder().parameter_key(name).use_previous_value(true).build()).collect()
-}
-
-pub(super) fn tags(deployed: &Deployed) -> Vec<Tag> {
-    let tags = deployed.tags.iter().filter_map(|(name, value)| Some((name, value.as_str()?)));
-    tags.map(|(name, value)| Tag::builder().key(name).value(value).build()).collect()
-}
-
 /// Whether a change set gives a property another value that replaces the resource. CloudFormation also lists properties that are only
 /// written in another way, such as a reference instead of its value (cloudformation-coverage-roadmap issue 290).
 fn replaces(detail: &ResourceChangeDetail) -> bool {
     let Some(target) = detail.target() else { return false };
     let before = target.before_value();
     let after = target.after_value();
+    // Without any value, nothing shows that the property stays the same.
+    let is_untold = before.is_none() && detail.evaluation() == Some(&EvaluationType::Static);
     target.requires_recreation() == Some(&RequiresRecreation::Always)
-        && before != after
+        && (before != after || is_untold)
         && !after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"))
 }
 

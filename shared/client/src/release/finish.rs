@@ -1,11 +1,10 @@
 //! The last step of a release: a stack that has imported its resources gets the template of the app.
 
-use aws_sdk_cloudformation::types::{Parameter, Tag};
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::plan::{self, Deployed, InlinePolicy};
 use serde_json::{Value, json};
 
-use super::change_sets::{change_set_name, parameters, previous_parameters, refuse_replacements, tags};
+use super::change_sets::{Settings, change_set_name, refuse_replacements};
 use super::stack::status;
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
@@ -52,7 +51,7 @@ impl ReleasedStack<'_> {
         // If an update has failed, CloudFormation has some of the policies already.
         let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
         let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
-        self.send_update(&template, parameters(&deployed), Some(tags(&deployed)), policies).await
+        self.send_update(&template, Settings::of(&deployed), policies).await
     }
 
     /// Continues if the last update has failed.
@@ -61,18 +60,17 @@ impl ReleasedStack<'_> {
         else {
             return self.delete_copies(template).await;
         };
-        self.send_update(template, previous_parameters(&found, template), found.tags.clone(), &[]).await
+        self.send_update(template, Settings::previous(&found, template), &[]).await
     }
 
     async fn send_update(
         &self,
         template: &Value,
-        parameters: Vec<Parameter>,
-        tags: Option<Vec<Tag>>,
+        settings: Settings,
         policies: &[InlinePolicy],
     ) -> Result<()> {
         let change_set = &change_set_name();
-        let changes = self.change_set(change_set, template, parameters, tags).await?;
+        let changes = self.change_set(change_set, template, settings).await?;
         refuse_replacements(self, &changes)?;
         self.set_aside(policies).await?;
         // A rollback would delete what the update has created. Among this are policies that have taken the places of others. Nor does

@@ -158,6 +158,8 @@ pub struct Deployed {
     pub parameters: Map<String, Value>,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notification_arns: Vec<String>,
     /// The stacks from which this one and its nested stacks import.
     pub needs: Vec<RecordKey>,
     /// In this order, nested stacks come after those that they need.
@@ -208,6 +210,7 @@ fn of_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
         parameters: revision.parameters.clone(),
         tags: revision.tags.clone(),
         termination_protection: revision.termination_protection,
+        notification_arns: revision.notification_arns.clone(),
         needs,
         ..Deployed::default()
     }
