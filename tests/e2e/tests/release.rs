@@ -316,3 +316,18 @@ fn a_release_that_would_replace_a_resource_is_refused() {
     assert!(world.queue_lives(&url));
     world.destroy(name);
 }
+
+#[test]
+fn a_rule_that_cloudformation_has_imported_is_found_by_the_next_adoption() {
+    let world = world();
+    let name = "BackWithRule";
+    let rule = json!({ "Type": "AWS::Events::Rule", "Properties": { "ScheduleExpression": "rate(1 day)" } });
+    let resources = json!({ "Daily": rule });
+    world.deploy(Stack::with(name, &resources));
+    let (succeeded, said) = release(&world, &[name, "--yes"]);
+    assert!(succeeded, "{said}");
+    let run = adopt(&world, &[name]);
+    assert!(run.word() == "deployed" && !run.says("does not exist"), "{}", run.outcome);
+    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+    world.destroy(name);
+}

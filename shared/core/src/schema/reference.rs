@@ -52,7 +52,11 @@ pub fn identifier_of_reference(
     properties: &Value,
 ) -> Option<String> {
     if let Some(identifier_of) = facts(&schema.type_name).identifier_of_reference {
-        return Some(identifier_of(account, region, reference));
+        let identifier = identifier_of(account, region, reference);
+        // The physical id of a resource that CloudFormation has imported may be its identifier.
+        let is_identifier =
+            identifier.starts_with("arn:") && reference.starts_with("arn:") && !reference.contains('|');
+        return Some(if is_identifier { reference.to_owned() } else { identifier });
     }
     identifier_with(schema, reference, properties)
 }
