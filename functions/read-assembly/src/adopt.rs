@@ -147,7 +147,7 @@ impl Adoption {
         self.warnings.extend(policy_warnings(key, stack, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
-                "CloudFormation keeps an empty stack of {key}, because resources use its `AWS::StackId`; a release needs it"
+                "CloudFormation keeps a proxy stack of {key}, because resources use its `AWS::StackId`, which a release has to bring back"
             ));
         }
         self.stacks.insert(key.clone(), adopted);

@@ -99,6 +99,10 @@ fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they
     template["Resources"]["Second"] = setting(&attribute("Lookup", "AdminPassword"));
     let refused = world.try_deploy(Stack::new(name, &template)).refused("IntrinsicResolutionRefusalError");
     assert!(refused["hint"].as_str().unwrap().contains("makes the handler run"), "{refused}");
+    says(&refused, &["`AdminPassword` of the custom resource `Lookup`"]);
+    template["Resources"]["Lookup"]["Properties"]["Again"] = json!("yes");
+    world.deploy(Stack::new(name, &template));
+    assert_eq!(value(&world, name, "Second"), value(&world, name, "Login"));
     world.destroy(name);
 }
 

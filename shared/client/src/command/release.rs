@@ -9,7 +9,7 @@ use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
-use cdkd_core::schema::is_expanded;
+use cdkd_core::schema::{is_custom, is_expanded};
 use cdkd_core::state::tree::parts;
 use cdkd_core::text::several;
 use clap::Args;
@@ -312,6 +312,8 @@ fn described(plan: &HandBack) -> String {
         let effect = if is_expanded(type_name) {
             // The new policy has the same name, and takes the place of the old one.
             "replaces the old one without an interruption"
+        } else if is_custom(type_name) {
+            "its handler runs again, and may return other values; the old one stays in AWS"
         } else {
             "the old one stays in AWS"
         };
