@@ -3,6 +3,7 @@
 ``/_local/faults``    GET lists the rules, POST adds one rule or a list of rules, DELETE removes all.
 ``/_local/settings``  GET returns the settings, POST changes some, DELETE restores the defaults.
 ``/_local/durations`` GET returns how long AWS takes.
+``/_local/types``     GET returns the types that Cloud Control reads from an emulated service.
 
 Requests to these paths need no signature.
 """
@@ -156,6 +157,10 @@ def handle(path: str, method: str, body: bytes) -> tuple[int, dict[str, str], by
         from . import durations
 
         return _answer(200, durations.document())
+    if path == "/_local/types":
+        from . import live
+
+        return _answer(200, {"served": sorted(live.READERS)})
     if path not in ("/_local/faults", "/_local/settings"):
         return None
     try:

@@ -122,6 +122,14 @@ impl LocalAws {
         }
     }
 
+    /// Returns the types that Cloud Control reads from an emulated service. It invents what it says about the others.
+    pub fn served_types(&self) -> Result<Vec<String>> {
+        let answer = self.api.plain(http::Method::GET, "/_local/types", &[])?;
+        let mut listed: Value =
+            serde_json::from_slice(&answer.body).map_err(|error| Error::other(error.to_string()))?;
+        serde_json::from_value(listed["served"].take()).map_err(|error| Error::other(error.to_string()))
+    }
+
     /// Returns a client that calls the emulator directly, so that the fault proxy does not count the calls of a test.
     pub fn api(&self) -> &Api {
         &self.api

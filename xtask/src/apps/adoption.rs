@@ -119,7 +119,7 @@ pub fn run(folder: &Path, at_once: usize) -> Result<()> {
     Ok(())
 }
 
-/// Takes one template through its life. `invented` gets the number of its resources that no emulated service lists.
+/// Takes one template through its life. `invented` gets the number of its resources that Cloud Control reads from no emulated service.
 fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     let step = |step: &'static str| move |why: String| format!("{step}: {why}");
     let folder = write_assembly(name, &prepared, &prepared.template)?;
@@ -127,9 +127,9 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     life.create().map_err(step("create"))?;
     let created = life.resources()?;
     let inventory = life.inventory()?;
-    let is_listed = |type_name: &str| inventory.iter().any(|(listed, _)| listed == type_name);
-    *invented =
-        created.values().filter(|(type_name, _)| is_importable(type_name) && !is_listed(type_name)).count();
+    let served = life.aws.served_types()?;
+    let is_invented = |type_name: &String| is_importable(type_name) && !served.contains(type_name);
+    *invented = created.values().filter(|(type_name, _)| is_invented(type_name)).count();
 
     life.cdkdctl(&["adopt", "--yes"]).map_err(step("adopt"))?;
     life.cdkdctl(&["diff", "--fail"]).map_err(step("plan"))?;
