@@ -247,6 +247,33 @@ fn a_custom_resource_that_cannot_be_created_twice_is_updated_and_deleted_by_clou
 }
 
 #[test]
+fn a_delete_that_has_failed_in_cloudformation_is_sent_again() {
+    let world = world();
+    let name = "AdoptStubborn";
+    // The handler counts the deletes in a parameter, and refuses the first.
+    let code = "import boto3, cfnresponse\ndef handler(event, context):\n    \
+                status = 'SUCCESS'\n    \
+                if event['RequestType'] == 'Delete':\n        \
+                put = boto3.client('ssm').put_parameter(Name='/stubborn', Value='x', Type='String', Overwrite=True)\n        \
+                status = 'FAILED' if put['Version'] == 1 else status\n    \
+                cfnresponse.send(event, context, status, {}, 'lookup')\n";
+    let mut resources = lookup();
+    let may_count =
+        json!({ "Statement": [{ "Effect": "Allow", "Action": "ssm:PutParameter", "Resource": "*" }] });
+    resources["Role"]["Properties"]["Policies"] =
+        json!([{ "PolicyName": "count", "PolicyDocument": may_count }]);
+    resources["Handler"]["Properties"]["Code"]["ZipFile"] = json!(code);
+    resources["Lookup"]["Type"] = json!("Custom::CrossRegionExportWriter");
+    create(&world, name, &json!({ "Resources": resources }));
+    take_over(&world, name);
+    world.run("cdkd-destroy", &json!({ "stacks": [name] })).refused("ProvisioningFailed");
+    world.destroy(name);
+    let counted = world.aws.api().parameter("/stubborn").unwrap().unwrap();
+    assert!(counted["Version"].as_u64().unwrap() > 1, "{counted}");
+    assert_eq!(settled(world.aws.api(), name), None);
+}
+
+#[test]
 fn an_api_of_appsync_remains_with_its_key() {
     let world = world();
     let name = "AdoptGraph";
@@ -329,6 +356,21 @@ fn the_successor_of_a_protected_resource_is_protected_too() {
     assert_eq!(world.deploy_with(Stack::with(name, &resources("heir-2")), allowed).word(), "deployed");
     world.try_deploy(Stack::with(name, &resources("heir-3"))).refused("DataLossRefused");
     assert!(world.queue_lives(&world.physical_id(name, "Orders")));
+}
+
+#[test]
+fn a_protected_resource_that_was_deleted_by_hand_is_protected_again() {
+    let world = world();
+    let name = "AdoptReborn";
+    let resources = |queue: &str| json!({ "Orders": { "Type": "AWS::SQS::Queue", "Properties": { "QueueName": queue } } });
+    create(&world, name, &json!({ "Resources": resources("reborn-1") }));
+    protect(&world, name, "Orders");
+    let url = id_in_cloudformation(&world, name, "Orders");
+    world.aws.api().json(Json::Sqs, "DeleteQueue", &json!({ "QueueUrl": url })).unwrap();
+    take_over(&world, name);
+    world.deploy(Stack::with(name, &resources("reborn-1")));
+    assert!(world.queue_lives(&url));
+    world.try_deploy(Stack::with(name, &resources("reborn-2"))).refused("DataLossRefused");
 }
 
 #[test]

@@ -16,6 +16,7 @@ use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::rollback::pending;
 use crate::protocol::stabilization::Stabilization;
 use crate::provider::{Intent, ProviderKind, Subject, choose};
+use crate::references::remains::Address;
 use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::services::{self, Operation};
@@ -103,7 +104,9 @@ impl Engine<'_> {
     /// [Confirms](Self::confirm) the resource states of a logical id as far as AWS answers. Whoever needs one of the
     /// others asks again.
     pub(super) async fn confirm_all(&self, logical_id: &str) -> Result<()> {
-        for recorded in self.resources_of(logical_id) {
+        // A protected resource that is gone stays on record until its successor has inherited the protection.
+        let can_leave = |it: &RecordedResource| it.is_pending || !it.state.is_protected();
+        for recorded in self.resources_of(logical_id).into_iter().filter(can_leave) {
             match self.confirm(&recorded).await {
                 Err(error) if is_raised(&error) => return Err(error),
                 Err(error) => self.host.log_failure(logical_id, &error),
@@ -121,7 +124,9 @@ impl Engine<'_> {
             return Ok(Some(state));
         }
         for physical in self.physical_resources(&recorded.logical_id, &recorded.state) {
-            let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name);
+            // A remaining resource may exist although its stack has given it up.
+            let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
+                && Address::of(&state).is_none();
             let exists =
                 !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
             // The delete of a remnant without a proof looks for one, and names what it leaves.

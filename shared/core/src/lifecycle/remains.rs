@@ -5,6 +5,7 @@
 use super::engine::Engine;
 use crate::error::{Code, Error, Result};
 use crate::provider::single_resource_stack::is_needed;
+use crate::provider::{Subject, choose};
 use crate::references::remains::Address;
 use crate::services::{Operation, deletes};
 use crate::state::ResourceState;
@@ -27,6 +28,8 @@ impl Engine<'_> {
         if needs_cloudformation(state, operation) {
             return Err(out_of_reach(address, state));
         }
+        // This deletes the stack if it has nothing else.
+        self.host.provider(choose(Subject::Existing(state))).retain(state).await;
         let mut state = state.clone();
         state.leave_stack();
         Ok(Some(state))

@@ -30,7 +30,16 @@ pub fn breaks_protection(step: &Step) -> bool {
     // Any update of a custom resource may turn out to be a replacement.
     let is_foreseeable = !schema::is_custom(&step.type_name) || step.operation == Operation::Delete;
     let is_protected = step.before.as_ref().is_some_and(ResourceState::is_protected);
-    is_protected && is_foreseeable && step.id == step.logical_id && step.removes() && !step.retains()
+    // Such an update makes a new resource only if the old one is gone.
+    let only_looks = step.operation == Operation::Update
+        && step.why.is_empty()
+        && step.before.as_ref().is_some_and(ResourceState::is_doubtful);
+    is_protected
+        && is_foreseeable
+        && !only_looks
+        && step.id == step.logical_id
+        && step.removes()
+        && !step.retains()
 }
 
 /// Whether a step is an update of which only AWS can tell whether it needs a new resource.
