@@ -76,6 +76,10 @@ impl Client {
         }
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
+        let id_on_record = records.get("").and_then(Record::deploy).map(|deploy| deploy.stack_id);
+        if stack.wait_until_idle().await?.and_then(|found| found.stack_id) != id_on_record {
+            plan::check_new_stack_id(root, &revision)?;
+        }
         for record in records.values_mut() {
             self.compare_remains(&root.region, record).await?;
         }

@@ -57,8 +57,8 @@ pub use planned_values::{PlannedResources, has_to_be_read};
 pub use recorded::{Recorded, unread_attributes};
 pub use releasable::{check_current_imports, check_releasable};
 pub use release::{
-    Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, copied_policies, protected_resources,
-    release,
+    Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, check_new_stack_id, copied_policies,
+    protected_resources, release,
 };
 pub use removed::{Exposure, fingerprints};
 pub use replacement::{

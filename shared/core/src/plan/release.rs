@@ -185,6 +185,27 @@ pub fn release(
     hand_back_all(account, root, records, revision)
 }
 
+/// Refuses to give a stack another `AWS::StackId` if it passes that to a nested stack. No change set shows what this would replace
+/// there, because CloudFormation nests that stack only after cdkd has forgotten it.
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
+    let resources = revision.templates.get("").and_then(|template| template["Resources"].as_object());
+    let gets_id = |resource: &Value| {
+        resource["Type"] == NESTED
+            && resource["Properties"]["Parameters"].to_string().contains("AWS::StackId")
+    };
+    let Some((logical_id, _)) = resources.into_iter().flatten().find(|(_, it)| gets_id(it)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "{root} would get another `AWS::StackId`, and passes it to the nested stack `{logical_id}`, where it may replace resources"
+    );
+    Err(Error::new(Code::CannotRelease, message)
+        .hint("write the present id into the app as a text, and deploy that first"))
+}
+
 fn hand_back_all(
     account: &Account,
     root: &RecordKey,
@@ -501,6 +522,16 @@ mod tests {
     fn plan(states: &[(&str, &str, &str, Value)], template: &Value) -> Result<HandBack> {
         let deployed = BTreeMap::from([(String::new(), (record(states), template.clone()))]);
         Ok(release(&account(), &key("Web"), &deployed)?.remove(0))
+    }
+
+    #[test]
+    fn a_nested_stack_may_not_get_a_new_id_of_its_parent() {
+        for (value, is_accepted) in [(json!({ "Ref": "AWS::StackId" }), false), (json!("arn:stack"), true)] {
+            let child = json!({ "Type": NESTED, "Properties": { "Parameters": { "Parent": value } } });
+            let templates = [(String::new(), json!({ "Resources": { "Child": child } }))];
+            let revision = Revision { templates: templates.into_iter().collect(), ..Revision::default() };
+            assert_eq!(check_new_stack_id(&key("Web"), &revision).is_ok(), is_accepted);
+        }
     }
 
     #[test]
