@@ -108,7 +108,8 @@ fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they
 
 #[test]
 fn an_unknown_attribute_hides_nothing_of_other_resources() {
-    let (world, name) = (world(), "AdoptBeside");
+    let world = world();
+    let name = "AdoptBeside";
     let mut resources = lookup();
     resources["Login"] = setting(&attribute("Lookup", "AdminPassword"));
     resources["Jobs"] = json!({ "Type": "AWS::SQS::Queue", "DependsOn": "Login" });

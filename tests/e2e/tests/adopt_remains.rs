@@ -114,7 +114,8 @@ fn a_project_is_changed_and_deleted_after_somebody_has_deleted_its_stack() {
 
 #[test]
 fn a_project_with_a_reference_to_a_secret_is_adopted_and_updated() {
-    let (world, name) = (world(), "AdoptBuildToken");
+    let world = world();
+    let name = "AdoptBuildToken";
     let secret = json!({ "Name": "build-token", "SecretString": "token-of-the-build" });
     world.aws.api().json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
     let template = |description: &str| {
@@ -132,7 +133,8 @@ fn a_project_with_a_reference_to_a_secret_is_adopted_and_updated() {
 
 #[test]
 fn a_stack_is_not_released_while_another_one_has_its_remaining_resource() {
-    let (world, name) = (world(), "AdoptMover");
+    let world = world();
+    let name = "AdoptMover";
     let check = json!({ "Type": "Acme::Monitoring::Check", "Properties": { "Target": "shop" } });
     let note = setting(&json!("stays"));
     create(&world, name, &json!({ "Resources": { "Check": check, "Note": note } }));
@@ -151,7 +153,8 @@ fn a_stack_is_not_released_while_another_one_has_its_remaining_resource() {
 
 #[test]
 fn a_provider_of_identities_with_another_url_is_replaced_by_cdkd() {
-    let (world, name) = (world(), "AdoptIssuer");
+    let world = world();
+    let name = "AdoptIssuer";
     let resources = |url: &str| {
         let mut resources = lookup();
         let code = &mut resources["Handler"]["Properties"]["Code"]["ZipFile"];
@@ -178,7 +181,8 @@ fn a_provider_of_identities_with_another_url_is_replaced_by_cdkd() {
 
 #[test]
 fn a_build_project_remains_with_cloudformation_until_it_is_forgotten() {
-    let (world, name) = (world(), "AdoptBuild");
+    let world = world();
+    let name = "AdoptBuild";
     create(&world, name, &with_project("first"));
     take_over(&world, name);
     let project = project_of(&world, name);
@@ -347,7 +351,8 @@ fn protect(world: &World, stack: &str, logical_id: &str) {
 
 #[test]
 fn the_successor_of_a_protected_resource_is_protected_too() {
-    let (world, name) = (world(), "AdoptHeir");
+    let world = world();
+    let name = "AdoptHeir";
     let resources = |queue: &str| json!({ "Orders": { "Type": "AWS::SQS::Queue", "Properties": { "QueueName": queue } } });
     create(&world, name, &json!({ "Resources": resources("heir-1") }));
     protect(&world, name, "Orders");
@@ -375,7 +380,8 @@ fn a_protected_resource_that_was_deleted_by_hand_is_protected_again() {
 
 #[test]
 fn a_protected_nested_stack_is_not_removed_without_a_permission() {
-    let (world, name) = (world(), "AdoptKeptChild");
+    let world = world();
+    let name = "AdoptKeptChild";
     let bucket = world.aws.uploads_bucket();
     let child = json!({ "Resources": { "Note": setting(&json!("inside")) } });
     world.aws.api().put_object(bucket, "kept.json", child.to_string().as_bytes()).unwrap();

@@ -119,7 +119,7 @@ impl Team {
         faults.extend(live::check(self.account.api(), &after.names, Some(deployed), deployed).err());
         // CloudFormation cannot import a custom resource, so the handler has made a second parameter. The first has no owner now.
         let is_old_seed = |id: &Id, _: &mut _| {
-            id.name.starts_with("/seeds/") && self.deployed.inventory.resources.contains_key(id)
+            id.name.starts_with("/seeds") && self.deployed.inventory.resources.contains_key(id)
         };
         self.account.ignored.extend(after.inventory.resources.extract_if(.., is_old_seed).map(|(id, _)| id));
         self.deployed = after;

@@ -272,7 +272,7 @@ fn deploys_that_end_early() {
     let adopted = json!([{"region": "us-east-1", "ids": ["arn"]}]);
     let run = deploy(
         json!({"cloudFormationStacks": adopted, "script": {"resolve adopt": [failure("CannotAdopt")]}}),
-        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Survey resources, All surveyed?, Plan adoption, Explain error, Deploy failed",
+        "Read assembly, Anything to deploy?, Rewrite templates, What is to be done?, Survey resources, All surveyed?, List obstacles, Is the adoption meant?, Plan adoption, Explain error, Deploy failed",
     );
     assert_eq!(run.outcome.error.as_deref(), Some("CannotAdopt"));
     // It deletes the stacks that a run adopts once they are on record.
@@ -281,7 +281,7 @@ fn deploys_that_end_early() {
         &alone(COMMITTED)
             .replace(
                 "Lock stacks",
-                "Survey resources, All surveyed?, Plan adoption, Retain in CloudFormation, Retained?, Retain in CloudFormation, Retained?, Lock stacks",
+                "Survey resources, All surveyed?, List obstacles, Is the adoption meant?, Plan adoption, Retain in CloudFormation, Retained?, Retain in CloudFormation, Retained?, Lock stacks",
             )
             .replace("Deployed", "Delete from CloudFormation, Deleted?, Deployed"),
     );
