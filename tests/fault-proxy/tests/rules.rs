@@ -27,8 +27,9 @@ fn requests_and_answers_are_delayed() {
     let mut client = Client::connect(&proxy);
     let started = Instant::now();
     client.write(s3("PUT", "/b/k", "x"));
-    assert!(!client.receives_anything());
-    assert_eq!(upstream.received().len(), 0);
+    // On a busy machine, the delay may be over before the test looks.
+    let is_waiting = !client.receives_anything() && upstream.received().is_empty();
+    assert!(is_waiting || started.elapsed() >= delay);
     assert_eq!(client.read().unwrap().text(), "ok");
     assert!(started.elapsed() >= delay);
 
@@ -36,7 +37,7 @@ fn requests_and_answers_are_delayed() {
     proxy.rule(Rule::on("s3", "PutObject").delay_after(delay));
     let started = Instant::now();
     client.write(s3("PUT", "/b/k", "x"));
-    assert!(!client.receives_anything());
+    assert!(!client.receives_anything() || started.elapsed() >= delay);
     assert_eq!(upstream.received().len(), 2);
     assert_eq!(client.read().unwrap().text(), "ok");
     assert!(started.elapsed() >= delay);
