@@ -207,7 +207,7 @@ pub struct AdoptedStack {
     /// Whether the stack of CloudFormation stays as a proxy stack, because resources were built on its `AWS::StackId`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_id: bool,
-    /// The ids of the handles of wait conditions. They remain with these, because CloudFormation cannot give them another one.
+    /// The ids of the handles of wait conditions. They remain too, because CloudFormation cannot give a condition another handle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub handles: BTreeSet<String>,
     /// See [`StackDescription::fetched`].

@@ -1,4 +1,4 @@
-//! Goes on with a resource that has [remained](crate::references::remains) in a stack which does not have it any more.
+//! Changes and deletes a [remaining](crate::references::remains) resource that its stack of CloudFormation no longer has.
 //!
 //! Somebody may have deleted that stack, which retains its resources. CloudFormation also gives up a resource that it fails to delete.
 
@@ -28,7 +28,7 @@ impl Engine<'_> {
         if needs_cloudformation(state, operation) {
             return Err(out_of_reach(address, state));
         }
-        // This deletes the stack if it has nothing else.
+        // The resource has left the stack already, so this only deletes a stack that is empty now.
         self.host.provider(choose(Subject::Existing(state))).retain(state).await;
         let mut state = state.clone();
         state.leave_stack();
@@ -39,7 +39,7 @@ impl Engine<'_> {
 fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     let type_name = state.resource_type();
     if operation != Operation::Delete {
-        // The code for a service gets no secrets.
+        // Only CloudFormation can give a secret to a type for which cdkd calls the service.
         return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
     }
     let has_own_delete = deletes::identifiers(type_name, state.physical_id(), state.properties()).is_some();

@@ -30,7 +30,7 @@ pub fn breaks_protection(step: &Step) -> bool {
     // Any update of a custom resource may turn out to be a replacement.
     let is_foreseeable = !schema::is_custom(&step.type_name) || step.operation == Operation::Delete;
     let is_protected = step.before.as_ref().is_some_and(ResourceState::is_protected);
-    // Such an update makes a new resource only if the old one is gone.
+    // An update without changes only looks for a doubtful resource, and makes a new one only if that is gone.
     let only_looks = step.operation == Operation::Update
         && step.why.is_empty()
         && step.before.as_ref().is_some_and(ResourceState::is_doubtful);

@@ -172,7 +172,7 @@ pub fn template(
 ) -> Value {
     let logical_id = id_in_stack(logical_id, state);
     let mut outputs = Map::new();
-    // The physical id of such a type is a credential.
+    // The physical id of an API key contains the key, which no output may show.
     if facts(&schema.type_name).parent_of_credential.is_none() {
         let reference = json!({ "Value": { "Ref": logical_id } });
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
@@ -220,7 +220,7 @@ pub fn template(
     template
 }
 
-/// Returns the attributes of a custom resource that CloudFormation has told before, so that they are no secrets.
+/// Returns the attributes of a custom resource that are on record as plain texts. Others may be secrets, and get no output.
 fn data_in_use(state: &ResourceState) -> Vec<String> {
     if !schema::is_custom(state.resource_type()) {
         return Vec::new();

@@ -119,7 +119,7 @@ impl Remains {
         self.resources.contains_key(logical_id)
     }
 
-    /// Takes the stack `name` from the resources on record that it does not have any more.
+    /// Corrects a record that says that a resource remains in the stack `name`, although that stack no longer has it.
     pub fn correct(&self, name: &str, record: &mut Record) {
         let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
         let lost = record.resources().filter(|(_, state)| Address::of(state).is_some_and(is_lost));
@@ -171,8 +171,8 @@ impl Remains {
         self.resources.get(logical_id).and_then(macro_of).is_some()
     }
 
-    /// Does the same as [`Self::add_to`] for an import. That may change no other resource, and a macro would. So the resources are
-    /// as in the `processed` template that the stack has.
+    /// Does the same as [`Self::add_to`] for an import. An import must leave the other resources as they are, but each run of a
+    /// macro changes what it makes. So these resources are copied from the `processed` template of the stack, and no macro runs.
     pub fn add_to_import(&self, template: Value, processed: &Value) -> Value {
         let mut template = self.add_to(template);
         if !self.has_macros() {

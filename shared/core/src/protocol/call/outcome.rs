@@ -20,7 +20,7 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
         if let Some(attributes) = attributes.filter(|_| in_stack) {
             let mut attributes = attributes.clone();
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
-            // No output has a credential, and an update does not change it.
+            // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
             if facts(state.resource_type()).parent_of_credential.is_none() {
                 state.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
                 state.set_attributes(attributes);
