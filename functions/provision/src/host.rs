@@ -11,7 +11,7 @@ use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
 use cdkd_core::plan::identity::ResourceIdentity;
-use cdkd_core::protocol::call::Request;
+use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::{Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
@@ -20,11 +20,13 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::services::Operation;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::Lookups;
+use cdkd_core::template::macros::Confirmation;
 use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
 
 use crate::context::{Context, rate};
 use crate::exports::Exports;
+use crate::macros::ConfirmedMacros;
 use crate::owners;
 use crate::providers::cloud_control::CloudControlProvider;
 use crate::providers::custom::CustomProvider;
@@ -41,6 +43,7 @@ pub(crate) struct AwsHost<'s> {
     /// The other stacks of the run.
     neighbours: Vec<RecordKey>,
     watch: Watch<'s>,
+    macros: ConfirmedMacros,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
     stack: StackProvider<'s>,
@@ -60,6 +63,7 @@ impl<'s> AwsHost<'s> {
             },
             neighbours: config.stacks().into_iter().filter(|key| *key != context.session.key).collect(),
             watch: Watch::new(context.session, triggers),
+            macros: ConfirmedMacros::default(),
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),
             stack: StackProvider::new(context),
@@ -150,6 +154,10 @@ impl Host for AwsHost<'_> {
     fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>> {
         let Session { invocation, key, .. } = self.context.session;
         Box::pin(invocation.lookups.look_up_references(&key.region, lookups))
+    }
+
+    fn confirm_macros<'a>(&'a self, confirmation: &'a Confirmation<'a>) -> Pending<'a, Result<End>> {
+        Box::pin(self.macros.confirm(self.context, confirmation))
     }
 
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>> {

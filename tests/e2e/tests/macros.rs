@@ -218,3 +218,35 @@ def handler(event, context):
     assert!(error.contains("Resources.P.Properties.Value") && error.contains("Token"), "{error}");
     assert_eq!(empty_stacks(&world), 0);
 }
+
+#[test]
+fn a_macro_may_copy_a_value_that_only_the_deploy_knows_but_not_decide_by_it() {
+    const CODE: &str = "
+def handler(event, context):
+    stage = event['templateParameterValues']['Stage']
+    size = 'large' if stage == 'prod' else 'small'
+    return {'requestId': event['requestId'], 'status': 'success', 'fragment': size + '-' + stage}
+";
+    let world = World::start(Options::default().parameter("Macros", "Size"));
+    world.deploy(Stack::with("Provider", &provider("Size", CODE)));
+    let app = |stage: &str| {
+        let call = json!({ "Fn::Transform": { "Name": "Size" } });
+        let inner =
+            json!({ "Parameters": { "Stage": { "Type": "String" } }, "Resources": { "P": setting(&call) } });
+        let passed = json!({ "Stage": { "Fn::GetAtt": ["Stage", "Value"] } });
+        let nested = json!({
+            "Type": "AWS::CloudFormation::Stack", "Metadata": { "aws:asset:path": "inner.json" },
+            "Properties": { "TemplateURL": "https://example.com/inner.json", "Parameters": passed },
+        });
+        App::from(Stack::with("Shop", &json!({ "Stage": setting(&json!(stage)), "Inner": nested })))
+            .file("inner.json", inner.to_string().as_bytes())
+    };
+    world.deploy(app("dev"));
+    assert_eq!(value(&world, "Shop~Inner", "P"), "small-dev");
+
+    let error = failure(&world.try_deploy(app("prod")), "UnsupportedIntrinsic");
+    assert!(error.contains("Resources.P.Properties.Value") && error.contains("`Stage`"), "{error}");
+    assert_eq!(value(&world, "Shop", "Stage"), "dev");
+    assert_eq!(value(&world, "Shop~Inner", "P"), "small-dev");
+    assert_eq!(empty_stacks(&world), 0);
+}

@@ -8,7 +8,7 @@ use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
-use cdkd_core::template::macros::Expansion;
+use cdkd_core::template::macros::{Confirmation, Expansion};
 use cdkd_core::{Code, Error, Result, TemplateLocation};
 use serde_json::{Value, json};
 
@@ -37,44 +37,95 @@ pub async fn expand(
     key: &RecordKey,
     expansion: &Expansion,
 ) -> Result<Vec<u8>> {
-    let result = run_macros(invocation, run, first, key, expansion);
+    let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: MARGIN };
+    let result = runner.run(first, expansion);
     let Some(counterpart) = expansion.counterpart() else { return result.await };
     // Neither is dropped if the other fails, because each has an empty stack to delete.
-    let (result, of_counterpart) =
-        futures::join!(result, run_macros(invocation, run, first, key, &counterpart));
+    let (result, of_counterpart) = futures::join!(result, runner.run(first, &counterpart));
     let result = result?;
     let of_counterpart = of_counterpart?;
     if expansion.differ(&result, &of_counterpart) {
-        let repeated = run_macros(invocation, run, &format!("{first} again"), key, expansion).await?;
+        let repeated = runner.run(&format!("{first} again"), expansion).await?;
         expansion.check_independence(&result, &repeated, &of_counterpart)?;
     }
     Ok(result)
 }
 
-async fn run_macros(
+/// Checks that macros give the same result with real values as with stand-ins. `margin` stays free at the end of the invocation.
+///
+/// # Errors
+/// Returns `UnsupportedIntrinsic` if they do not, and otherwise fails as [`expand`].
+pub async fn confirm(
     invocation: &Invocation,
     run: &Run,
-    first: &str,
     key: &RecordKey,
-    expansion: &Expansion,
-) -> Result<Vec<u8>> {
-    let place = format!("runs/~{}/{}/{}/expanded.json", expansion.digest(first), key.stack, key.region);
-    let expand = async {
-        let unique = Digest::of(format!("{} {place}", run.execution).as_bytes()).to_string();
-        // The capital letter shows whether a macro has changed the case of the name.
-        let stack =
-            EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}X{unique:.32}") };
-        let source = run.stack_document(key, &format!("templates/{}.json", stack.name));
-        invocation.runs.write_text(&stack.marker(), run.execution.clone()).await?;
-        let expanded = stack.expand(expansion, &source).await;
-        if !expanded.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
-            && let Err(error) = stack.delete().await
-        {
-            tracing::warn!(error = error.message(), "an empty stack is left to the sweep");
-        }
-        expanded
-    };
-    templates::once(invocation, &place, Box::pin(expand)).await
+    confirmation: &Confirmation<'_>,
+    margin: Duration,
+) -> Result<()> {
+    let runner = MacroRunner { invocation, run, key, form: Form::Processed, margin };
+    let (of_stand_ins, of_values) = futures::join!(
+        runner.run(&run.execution, confirmation.with_stand_ins),
+        runner.run(&run.execution, &confirmation.with_values),
+    );
+    let of_stand_ins = of_stand_ins?;
+    let of_values = of_values?;
+    if confirmation.agree(&of_stand_ins, &of_values) {
+        return Ok(());
+    }
+    let repeated = runner.run(&format!("{} again", run.execution), confirmation.with_stand_ins).await?;
+    confirmation.check(&of_stand_ins, &repeated, &of_values)
+}
+
+/// The form in which the result of macros is needed.
+#[derive(Clone, Copy)]
+enum Form {
+    /// The stand-ins are references again.
+    Deployable,
+    /// The template is as CloudFormation has returned it, without the name of the empty stack.
+    Processed,
+}
+
+/// Runs the macros of the templates of one stack.
+struct MacroRunner<'a> {
+    invocation: &'a Invocation,
+    run: &'a Run,
+    key: &'a RecordKey,
+    form: Form,
+    margin: Duration,
+}
+
+impl MacroRunner<'_> {
+    /// Returns the stored result if the same expansion has run under this label before.
+    async fn run(&self, label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
+        let Self { invocation, run, key, form, margin } = *self;
+        let file = match form {
+            Form::Deployable => "expanded.json",
+            Form::Processed => "processed.json",
+        };
+        let place = format!("runs/~{}/{}/{}/{file}", expansion.digest(label), key.stack, key.region);
+        let expand = async {
+            let unique = Digest::of(format!("{} {place}", run.execution).as_bytes()).to_string();
+            // The capital letter shows whether a macro has changed the case of the name.
+            let stack =
+                EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}X{unique:.32}") };
+            let source = run.stack_document(key, &format!("templates/{}.json", stack.name));
+            invocation.runs.write_text(&stack.marker(), run.execution.clone()).await?;
+            let processed = stack.process(expansion, &source, margin).await;
+            if !processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
+                && let Err(error) = stack.delete().await
+            {
+                tracing::warn!(error = error.message(), "an empty stack is left to the sweep");
+            }
+            let (template, stack_id) = processed?;
+            match form {
+                Form::Deployable => expansion.finish(&template, &stack.name, &stack_id),
+                Form::Processed => {
+                    Ok(template.replace(&stack_id, STACKS).replace(&stack.name, STACKS).into_bytes())
+                }
+            }
+        };
+        templates::once(invocation, &place, Box::pin(expand)).await
+    }
 }
 
 /// Deletes the empty stacks of runs that have ended.
@@ -123,8 +174,13 @@ impl EmptyStack<'_> {
         self.invocation.aws.own_service_apis().ask(&request, &self.region).await
     }
 
-    /// A long template goes through the runs bucket, under the key `source`.
-    async fn expand(&self, expansion: &Expansion, source: &str) -> Result<Vec<u8>> {
+    /// Returns the processed template and the id of this stack. A long template goes through the runs bucket, under the key `source`.
+    async fn process(
+        &self,
+        expansion: &Expansion,
+        source: &str,
+        margin: Duration,
+    ) -> Result<(String, String)> {
         let failed = |failure: Failure| match failure.code.as_str() {
             "ValidationError" => refused(expansion, &failure.message),
             _ => failure.into_error(&format!("run the macros of stack `{}`", expansion.stack)),
@@ -147,7 +203,7 @@ impl EmptyStack<'_> {
             Err(failure) if !failure.code.starts_with("AlreadyExists") => return Err(failed(failure)),
             _ => {}
         }
-        while !self.invocation.left(MARGIN).is_zero() {
+        while !self.invocation.left(margin).is_zero() {
             let seen = self.ask("DescribeChangeSet", change_set.clone()).await.map_err(failed)?;
             if seen["Status"] == "FAILED" {
                 return Err(refused(
@@ -162,7 +218,7 @@ impl EmptyStack<'_> {
                 else {
                     return Err(failed(Failure::unreadable()));
                 };
-                return expansion.finish(processed, &self.name, id);
+                return Ok((processed.to_owned(), id.to_owned()));
             }
             system::sleep(settings::jitter(POLL)).await;
         }

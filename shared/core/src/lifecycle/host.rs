@@ -7,11 +7,12 @@ use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::plan::Step;
 use crate::plan::identity::ResourceIdentity;
-use crate::protocol::call::Request;
+use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Entry;
 use crate::provider::{Intent, Provider, ProviderKind};
 use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
+use crate::template::macros::Confirmation;
 use crate::value::Node;
 
 /// Something for which the lifecycle waits.
@@ -68,6 +69,9 @@ pub trait Host {
 
     /// Answers the dynamic references for which an evaluation has asked. Returns whether there were any.
     fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>>;
+
+    /// Runs macros with the real values of their parameters, and fails if their result is not the one that was planned.
+    fn confirm_macros<'a>(&'a self, confirmation: &'a Confirmation<'a>) -> Pending<'a, Result<End>>;
 
     /// Withdraws the [exports](Step::exports) of a step. Fails while a stack outside of the run imports one.
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>>;

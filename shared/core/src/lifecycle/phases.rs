@@ -1,12 +1,13 @@
 //! The work of one invocation: to apply a plan and undo it if it fails, or to delete.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::adopt::Adoption;
 use super::apply::Deploy;
 use super::engine::Engine;
+use super::steps::StepEnd;
 use crate::error::{Error, Result};
 use crate::input::options::Wait;
 use crate::plan::restoration::Restoration;
@@ -17,7 +18,8 @@ use crate::resource_types::facts;
 use crate::run::planning::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
-use crate::state::tree::unfinished_resources;
+use crate::state::tree::{parts, unfinished_resources};
+use crate::template::macros::Expansion;
 use crate::template::{StackTree, exported_resources};
 
 /// How long after the beginning of a run its deletes are repeated while AWS has not released a resource, in milliseconds. Lambda
@@ -52,6 +54,8 @@ pub struct DeployOptions<'a> {
     pub adoption: Option<Adoption<'a>>,
     /// What the stack goes back to, if the run is a rollback.
     pub restoration: Option<&'a Restoration>,
+    /// The templates whose macros have run with stand-ins, by their paths.
+    pub unconfirmed_macros: Option<&'a BTreeMap<String, Expansion>>,
     /// See [`crate::protocol::journal::Journal::undo`].
     pub undo: Option<&'a UndoneRun>,
 }
@@ -60,6 +64,21 @@ impl DeployOptions<'_> {
     /// Returns the error for which an earlier invocation of this run has begun to roll the stack back.
     fn cause_of_rollback(&self) -> Option<&Value> {
         self.undo.filter(|undone| undone.execution == self.execution).map(|undone| &undone.cause)
+    }
+}
+
+impl Deploy<'_> {
+    /// Fails if the macros of the template at a path give another result with the values that are known by now.
+    async fn confirm_macros(&self, path: &str, options: &DeployOptions<'_>) -> Result<End> {
+        let Some(expansion) = options.unconfirmed_macros.and_then(|macros| macros.get(path)) else {
+            return Ok(End::Done);
+        };
+        let evaluated =
+            self.evaluate(|known| self.tree.scope(path, known, |scope| Ok(expansion.confirmation(scope))));
+        match evaluated.await? {
+            Some(confirmation) => self.engine.host.confirm_macros(&confirmation).await,
+            None => Ok(End::Done),
+        }
     }
 }
 
@@ -155,12 +174,21 @@ impl Engine<'_> {
             plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
         let apply = async |id: &str| {
             self.host.check_alarms().await?;
-            deploy.apply(plan.step(id)?).await
+            let step = plan.step(id)?;
+            let (path, _) = parts(&step.logical_id);
+            if deploy.confirm_macros(path, options).await? == End::Later {
+                return Ok(StepEnd::Later);
+            }
+            deploy.apply(step).await
         };
         let end = self.run(OtherSteps::Stop, steps, apply).await?;
         // This checks that the outputs can be published, and reads attributes that only they use.
         if end == End::Done {
             for (path, _) in tree.stacks() {
+                // A template without steps may have had some if its macros had known the values.
+                if deploy.confirm_macros(path, options).await? == End::Later {
+                    return Ok(End::Later);
+                }
                 deploy.evaluate(|known| tree.outputs(path, known)).await?;
             }
         }

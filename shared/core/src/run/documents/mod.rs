@@ -5,5 +5,6 @@ pub mod assembly;
 pub mod assets;
 pub mod config;
 pub mod history;
+pub mod macros;
 pub mod release;
 pub mod saved_plan;

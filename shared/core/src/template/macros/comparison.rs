@@ -14,8 +14,10 @@ impl Expansion {
         self.comparable(first) != self.comparable(second)
     }
 
-    /// Refuses a `result` if that of the [counterpart](Self::counterpart) has another value in a place in which a `repeated` run has
-    /// the same one. Other places change with each run, as a time does.
+    /// Refuses a `result` that changes when the macros get the other stand-ins of the [counterpart](Self::counterpart).
+    ///
+    /// A macro may also write something new each time, such as a timestamp. `repeated` comes from a second run with the first
+    /// stand-ins, and the places in which it differs from `result` are ignored.
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIntrinsic`].
@@ -36,7 +38,8 @@ impl Expansion {
             .hint("give the macro a value that the app knows"))
     }
 
-    fn comparable(&self, template: &[u8]) -> Value {
+    /// Parses a template without the hashes of SAM, which change with the value of any parameter.
+    pub(super) fn comparable(&self, template: &[u8]) -> Value {
         static HASH: LazyLock<Option<Regex>> =
             LazyLock::new(|| Regex::new("(Deployment|Version|deployment id: )[0-9a-f]{10,}").ok());
         let text = String::from_utf8_lossy(template);
@@ -49,7 +52,8 @@ impl Expansion {
     }
 }
 
-fn dependent_place(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
+/// Returns the path of a value that is the same in `result` and `repeated`, and different in `other`.
+pub(super) fn dependent_place(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
     if result == other {
         return None;
     }

@@ -1,8 +1,10 @@
-//! Hides the expressions that CloudFormation could not evaluate with stand-ins, and the texts that would be too long for it.
+//! Hides the expressions that CloudFormation could not evaluate with stand-ins.
 //!
-//! After the macros, CloudFormation evaluates what it can. It refuses an index that a list does not have, and a key that a mapping
-//! does not have. So such an expression becomes a parameter of its own until the macros have run.
+//! For example, CDK takes the sixth part of an ARN with `Fn::Select` and `Fn::Split`. The stand-in for that ARN has no sixth part,
+//! so CloudFormation would refuse the change set. cdkd therefore replaces the whole expression by a new parameter, and puts the
+//! expression back when the macros have run.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{CALL, Document};
@@ -12,8 +14,8 @@ use crate::template::loops::LOOP_PREFIX;
 const NEED_REAL_VALUES: [&str; 5] =
     ["Fn::Cidr", "Fn::FindInMap", "Fn::Length", "Fn::Select", "Fn::ToJsonString"];
 
-/// The expressions that have become parameters. Each has the number of its position.
-#[derive(Clone, Debug, Default)]
+/// The expressions that have become parameters. The first is called `CdkdExpression0`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct HiddenExpressions(Vec<Value>);
 
 /// Whether an expression refers to a parameter.
@@ -75,6 +77,11 @@ impl HiddenExpressions {
     /// Returns the names of the parameters that stand for the expressions.
     pub fn parameters(&self) -> impl Iterator<Item = String> {
         (0..self.0.len()).map(parameter_name)
+    }
+
+    /// Returns the expressions with the names of their parameters.
+    pub fn expressions(&self) -> impl Iterator<Item = (String, Value)> {
+        self.parameters().zip(self.0.iter().cloned())
     }
 
     /// Puts the expressions back into a processed template.

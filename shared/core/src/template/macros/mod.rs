@@ -6,6 +6,7 @@
 //! Source: AWS CloudFormation User Guide, "Perform custom processing on CloudFormation templates with template macros".
 
 mod comparison;
+mod confirmation;
 mod hidden;
 mod stand_ins;
 #[cfg(test)]
@@ -13,8 +14,10 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+pub use self::confirmation::Confirmation;
 use self::hidden::{HiddenExpressions, mentions, substitute};
 use self::stand_ins::{StandIns, hide_texts, respell_texts, reveal_texts};
 use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
@@ -110,7 +113,8 @@ fn declarations(mut document: Document, stack: &str) -> Result<Template> {
 }
 
 /// A template whose macros CloudFormation has to run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Expansion {
     /// The name of the stack, which errors mention.
     pub stack: String,
@@ -119,6 +123,8 @@ pub struct Expansion {
     pub template: Value,
     /// The values of its parameters. None is a secret, or refers to one.
     pub parameters: BTreeMap<String, String>,
+    /// Only [`Self::finish`] needs this, which a [`Confirmation`] does without.
+    #[serde(skip)]
     original: Document,
     stand_ins: StandIns,
     hidden: HiddenExpressions,

@@ -1,8 +1,10 @@
 //! What CloudFormation gets in the place of texts and values that it must not see, or would not return as they are.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::{Code, Error, Result};
@@ -75,11 +77,22 @@ fn edit_texts(value: &mut Value, edit: &dyn Fn(&str) -> String) {
     }
 }
 
+/// Replaces each part of a value that equals `old`.
+fn replace_value(value: &mut Value, old: &Value, new: &Value) {
+    match value {
+        _ if value == old => new.clone_into(value),
+        Value::Array(items) => items.iter_mut().for_each(|item| replace_value(item, old, new)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| replace_value(field, old, new)),
+        _ => {}
+    }
+}
+
 /// The texts that stand for parameters in a change set. Where a macro has copied one, the template gets a `Ref` again.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct StandIns(Vec<StandIn>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct StandIn {
     text: String,
     parameter: String,
@@ -122,6 +135,17 @@ impl StandIns {
         match self.0.iter().find(|stand_in| text.contains(&stand_in.text.to_lowercase())) {
             Some(left) => Err(needed_by_macro(&left.parameter)),
             None => Ok(()),
+        }
+    }
+
+    /// Replaces stand-ins by real values, which are given by the names of their parameters.
+    pub fn fill_in(&self, template: &mut Value, values: &BTreeMap<String, String>) {
+        for stand_in in &self.0 {
+            let Some(value) = values.get(&stand_in.parameter) else { continue };
+            if stand_in.is_list {
+                replace_value(template, &json!([stand_in.text]), &value.split(',').collect());
+            }
+            edit_texts(template, &|text| text.replace(&stand_in.text, value));
         }
     }
 

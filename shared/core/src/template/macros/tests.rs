@@ -228,3 +228,33 @@ fn the_second_stand_ins_show_what_a_macro_has_computed() {
         expansion(&json!({ "Transform": "Own", "Description": "plain" })).unwrap().counterpart().is_none()
     );
 }
+
+#[test]
+fn real_values_confirm_a_macro_that_copies_them_and_never_include_a_secret() {
+    let mut document = with_secrets();
+    document["Parameters"]["Zones"] = json!({ "Type": "CommaDelimitedList", "Default": "a,b" });
+    let text = document.to_string().into_bytes();
+    let expansion = Expansion::new(&text, "Web", &BoundParameters::default()).unwrap();
+    let expansion: Expansion = serde_json::from_value(json!(expansion)).unwrap();
+    assert!(expansion.needs_confirmation());
+
+    let lookups = Lookups::default();
+    let bound = parameters(&text, "Web", &ParameterSources::default(), &lookups).unwrap();
+    let template = declarations(parse_document(&text).unwrap(), "Web").unwrap();
+    let conditions = indexmap::IndexMap::new();
+    let pseudo = crate::template::testing::pseudo();
+    let scope = crate::template::Scope::before_deploy(&template, &bound, &conditions, &pseudo, &lookups);
+    let confirmation = expansion.confirmation(&scope).unwrap();
+    let real = &confirmation.with_values.parameters;
+    assert_eq!([&real["Stage"], &real["Zones"]], ["live", "a,b"]);
+    assert!(!json!(real).to_string().contains("secretsmanager"));
+
+    let check = |run_macro: fn(&BTreeMap<String, String>) -> Value| {
+        let of_stand_ins = run_macro(&expansion.parameters).to_string().into_bytes();
+        confirmation.check(&of_stand_ins, &of_stand_ins, run_macro(real).to_string().as_bytes())
+    };
+    check(|given| json!([format!("a-{}", given["Stage"]), given["Zones"].split(',').collect::<Value>()]))
+        .unwrap();
+    let error = check(|given| json!({ "IsLarge": given["Stage"] == "live" })).unwrap_err();
+    assert!(error.message().contains("decides `IsLarge`"), "{error}");
+}
