@@ -167,6 +167,8 @@ fn sam_in_a_loop_may_have_parts_of_an_unknown_value_and_a_long_description() {
     let world = world();
     let api = world.aws.api();
     let name_of_topic = json!({ "Fn::Select": [5, { "Fn::Split": [":", { "Ref": "Topic" }] }] });
+    let part_by_index =
+        json!({ "Fn::Select": [{ "Ref": "Index" }, { "Fn::Split": [":", { "Ref": "Topic" }] }] });
     let template = json!({
         "Transform": ["AWS::LanguageExtensions", SAM],
         "Description": "注文を処理する".repeat(20),
@@ -175,6 +177,7 @@ fn sam_in_a_loop_may_have_parts_of_an_unknown_value_and_a_long_description() {
         "Resources": {
             "Fn::ForEach::Tables": ["Name", ["A", "B"], { "Table${Name}": { "Type": "AWS::Serverless::SimpleTable" } }],
             "Part": setting(&name_of_topic),
+            "Fn::ForEach::Parts": ["Index", ["2"], { "Part${Index}": setting(&part_by_index) }],
             "Size": setting(&json!({ "Fn::FindInMap": ["Sizes", { "Ref": "AWS::StackName" }, "Size"] })),
         },
     });
@@ -192,6 +195,7 @@ fn sam_in_a_loop_may_have_parts_of_an_unknown_value_and_a_long_description() {
     api.json(Json::DynamoDb, "DescribeTable", &json!({ "TableName": world.physical_id(inner, "TableB") }))
         .unwrap();
     assert_eq!(["Part", "Size"].map(|logical_id| value(&world, inner, logical_id)), ["sam-orders", "large"]);
+    assert_eq!(value(&world, inner, "Part2"), "sns");
 }
 
 #[test]

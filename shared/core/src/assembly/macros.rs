@@ -146,7 +146,8 @@ impl SelectedStack {
                     parents.insert(path, parent);
                 }
             } else {
-                let expansion = Expansion::new(template, key.stack.as_str(), &bound)?;
+                let expansion = Expansion::new(template, key.stack.as_str(), &bound)?
+                    .with_loops_expanded(&bound, &self.pseudo_at(path))?;
                 check_allowed(&expansion, allowed)?;
                 next.expansions.push((path.to_owned(), expansion));
             }

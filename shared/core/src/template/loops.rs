@@ -35,7 +35,7 @@ pub(super) fn needs_expansion(document: &Map<String, Value>) -> bool {
         || computed_policies(document).next().is_some()
 }
 
-fn has_loop(map: &Map<String, Value>) -> bool {
+pub(super) fn has_loop(map: &Map<String, Value>) -> bool {
     map.keys().any(|key| key.starts_with(LOOP_PREFIX))
 }
 
@@ -76,6 +76,22 @@ impl Template {
             .place(&root));
         }
         let mut document = document.as_ref().clone();
+        self.expand_loops(&mut document, bound, pseudo)?;
+        self.compute_names_and_policies(&mut document, has_extensions, bound, pseudo)?;
+        let expanded = self.parse_again(&document)?;
+        // `parse` sets `unexpanded` again if the only property of a resource is called `Ref`, because that
+        // looks like a computed name.
+        Ok(Cow::Owned(Self { unexpanded: None, ..expanded }))
+    }
+
+    /// Expands the loops of a document that has the parameters and the mappings of this template.
+    pub(super) fn expand_loops(
+        &self,
+        document: &mut Map<String, Value>,
+        bound: &BoundParameters,
+        pseudo: &PseudoParameters,
+    ) -> Result<()> {
+        let root = TemplateLocation::stack(self.stack.as_str());
         let mut expansion =
             Expansion { template: self, bound, pseudo, remaining_entries: MAX_ENTRIES, errors: Vec::new() };
         for section in SECTIONS {
@@ -83,12 +99,7 @@ impl Template {
                 expansion.expand_map(entries, &mut Vec::new(), &root.down(section));
             }
         }
-        Error::all(expansion.errors)?;
-        self.compute_names_and_policies(&mut document, has_extensions, bound, pseudo)?;
-        let expanded = self.parse_again(&document)?;
-        // `parse` sets `unexpanded` again if the only property of a resource is called `Ref`, because that
-        // looks like a computed name.
-        Ok(Cow::Owned(Self { unexpanded: None, ..expanded }))
+        Error::all(expansion.errors)
     }
 
     /// Parses a changed document of this template.

@@ -1,10 +1,11 @@
 //! Evaluates as much of a template as is known. What a deploy would refuse is an unknown value here.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::bind::choose_value;
 pub use super::conditions::known_conditions;
-use super::{BoundParameters, ParameterSources, Scope, Template, intrinsic};
+use super::loops::{any_map, has_loop};
+use super::{BoundParameters, ParameterSources, PseudoParameters, Scope, Template, intrinsic};
 use crate::error::TemplateLocation;
 use crate::value::{Node, Reason};
 
@@ -20,6 +21,26 @@ pub fn known_parameters(template: &Template, sources: &ParameterSources) -> Boun
         Some((name.clone(), value))
     });
     BoundParameters { values: values.collect(), ..BoundParameters::default() }
+}
+
+/// Returns a document with its loops expanded, also if its macros have not run yet. `bind` gives the parameters their values.
+///
+/// Returns `None` if the document has no loop, or one that cannot be expanded with these values.
+pub fn without_loops(
+    document: &Map<String, Value>,
+    pseudo: &PseudoParameters,
+    bind: impl FnOnce(&Template) -> BoundParameters,
+) -> Option<Value> {
+    if !any_map(document, &has_loop) {
+        return None;
+    }
+    let mut declarations = document.clone();
+    declarations.retain(|section, _| ["Mappings", "Parameters"].contains(&section.as_str()));
+    let template =
+        Template::parse(Value::Object(declarations).to_string().as_bytes(), &pseudo.stack_name).ok()?;
+    let mut expanded = document.clone();
+    template.expand_loops(&mut expanded, &bind(&template), pseudo).ok()?;
+    Some(expanded.into())
 }
 
 /// Evaluates an expression. A function call that fails becomes an unknown value, and the values beside it stay known.

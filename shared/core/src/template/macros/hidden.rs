@@ -95,6 +95,16 @@ impl HiddenExpressions {
     }
 }
 
+/// Whether a value still has an expression that needs the real value of an `unknown` parameter.
+pub(super) fn has_unhidden(value: &Value, unknown: &[String]) -> bool {
+    match value {
+        _ if needs_real_values(value) => unknown.iter().any(|name| mentions(value, name)),
+        Value::Array(items) => items.iter().any(|item| has_unhidden(item, unknown)),
+        Value::Object(members) => members.values().any(|member| has_unhidden(member, unknown)),
+        _ => false,
+    }
+}
+
 fn needs_real_values(expression: &Value) -> bool {
     // A mapping may have a list, and its stand-in would be a text.
     NEED_REAL_VALUES.iter().any(|function| expression.get(function).is_some())

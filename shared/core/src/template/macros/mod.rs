@@ -18,12 +18,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 pub use self::confirmation::Confirmation;
-use self::hidden::{HiddenExpressions, mentions, substitute};
+use self::hidden::{HiddenExpressions, has_unhidden, mentions, substitute};
 use self::stand_ins::{StandIns, hide_texts, respell_texts, reveal_texts};
 use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
 use super::loops::{LANGUAGE_EXTENSIONS, any_map};
 use super::{
-    BoundParameters, Lookups, ParameterSources, ParameterType, Resource, Template, bind, parse_document,
+    BoundParameters, Lookups, ParameterSources, ParameterType, PseudoParameters, Resource, Template, bind,
+    parse_document, partial,
 };
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -208,6 +209,25 @@ impl Expansion {
             hidden,
             unknown_parameters,
         })
+    }
+
+    /// Expands the loops beforehand if an expression in one takes a stand-in apart. Such an expression can be hidden only once
+    /// it no longer has the identifier of its loop.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::new`].
+    pub fn with_loops_expanded(self, bound: &BoundParameters, pseudo: &PseudoParameters) -> Result<Self> {
+        // A macro that runs before the language extensions has to see the loops.
+        let loops_come_first = declared(&self.original).find_map(name_of) == Some(LANGUAGE_EXTENSIONS)
+            && calls(&self.template).is_empty();
+        let unknown = [self.unknown_parameters.clone(), OF_STACK.map(str::to_owned).into()].concat();
+        if !loops_come_first || !has_unhidden(&self.template, &unknown) {
+            return Ok(self);
+        }
+        match partial::without_loops(&self.original, pseudo, |_| bound.clone()) {
+            Some(template) => Self::new(template.to_string().as_bytes(), &self.stack, bound),
+            None => Ok(self),
+        }
     }
 
     /// Returns the same expansion with other stand-ins, if a macro of the user could compute something from them.
