@@ -98,6 +98,19 @@ def handler(event, context):
   add(new cdk.Stack(app, "Neighbour"), "Imports", lambda.Runtime.PYTHON_3_13, lambda.Code.fromInline(
     "import shared\ndef handler(event, context):\n    return shared.NAME\n",
   ));
+  const loops = new cdk.Stack(app, "Loops");
+  loops.addTransform("AWS::LanguageExtensions");
+  const inline = (Runtime, ZipFile) =>
+    ({ Type: "AWS::Lambda::Function", Properties: { Runtime, Handler: "index.handler", Timeout: 30, Code: { ZipFile: { "Fn::Sub": ZipFile } } } });
+  const handlers = {
+    "Python${Name}": inline("python3.13", "import cfnresponse\nhandler = lambda event, context: cfnresponse.send(event, context, 'SUCCESS', {}, '${Name}')"),
+    "Node${Name}": inline("nodejs22.x", "exports.handler = (event, context) => require('cfn-response').send(event, context, 'SUCCESS', {}, '${Name}');"),
+  };
+  new (class extends cdk.CfnElement {
+    _toCloudFormation() {
+      return { Resources: { "Fn::ForEach::Handlers": ["Name", ["First", "Second"], handlers] } };
+    }
+  })(loops, "Handlers");
   const slow = "import shared, subprocess\ndef handler(event, context):\n    subprocess.run(['sh', '-c', 'echo sleeping; exec sleep 600'])\n";
   add(new cdk.NestedStack(stack, "Inner"), "Slow", lambda.Runtime.PYTHON_3_13, lambda.Code.fromInline(slow), 2);
 }

@@ -82,6 +82,10 @@ fn functions_run_here_with_their_layers_and_the_deployed_values() {
     assert_eq!(project.invoke("Local/Provided --event event.json", 0), json!({ "say": "hi" }));
     assert_eq!(project.invoke("Local/Module", 0), json!(["layer", "later"]));
     assert_eq!(project.invoke("Neighbour/Imports", 0), "layer");
+    for in_loop in ["Loops/PythonSecond", "Loops/NodeSecond"] {
+        let (code, _, log) = project.run(&format!("local invoke {in_loop}"));
+        assert!(code == Some(0) && log.contains("The response is") && log.contains("\"Second\""), "{log}");
+    }
     assert_eq!(project.invoke("Local/Python", 1)["errorType"], "KeyError");
     assert_eq!(project.invoke("Local/Node", 1)["errorType"], "TypeError");
     assert!(project.run("local invoke Local").2.contains("Local/Python"));

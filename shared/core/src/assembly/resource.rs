@@ -10,13 +10,20 @@ use super::constructs::{of_stack, shortened};
 use super::metadata::Metadata;
 use super::nested::nested_template_paths;
 use super::path::folder;
+use super::selection::pseudo;
 use super::tree::{Assembly, AssemblyStack};
 use crate::error::{Code, Error, Result};
 use crate::json::to_utf8;
+use crate::name::RecordKey;
 use crate::state::tree::{id, parts};
+use crate::template::{ParameterSources, partial};
 
 /// How deep stacks may be nested. Templates that name each other would have no end.
 const DEEPEST: usize = 32;
+
+/// These stand in where nothing names the account or the region.
+pub(crate) const SOME_ACCOUNT: &str = "000000000000";
+pub(crate) const SOME_REGION: &str = "us-east-1";
 
 /// The template of a stack or of a nested stack.
 #[derive(Clone, Debug, Default)]
@@ -133,6 +140,7 @@ fn of_types(
         }
         let constructs = of_stack([(nested.as_str(), bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
+        let document = without_loops(&document, stack).unwrap_or(document);
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
                 let id = id(&nested, logical_id);
@@ -163,4 +171,15 @@ fn of_types(
         });
     }
     Ok(found)
+}
+
+/// Expands the loops of a template with the defaults of its parameters, so that the resources in them have logical ids.
+fn without_loops(document: &Value, stack: &AssemblyStack) -> Option<Value> {
+    let environment = &stack.artifact.environment;
+    let key =
+        RecordKey::parse(&stack.artifact.name, environment.region.as_deref().unwrap_or(SOME_REGION)).ok()?;
+    let account = environment.account.as_deref().unwrap_or(SOME_ACCOUNT).parse().ok()?;
+    partial::without_loops(document.as_object()?, &pseudo(&key, &account, &[]), |template| {
+        partial::known_parameters(template, &ParameterSources::default())
+    })
 }

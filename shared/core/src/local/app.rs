@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
-use crate::assembly::resource::DeclaredTemplate;
+use crate::assembly::resource::{DeclaredTemplate, SOME_ACCOUNT, SOME_REGION};
 use crate::assembly::selection;
 use crate::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use crate::error::Result;
@@ -20,10 +20,6 @@ use crate::template::{
     Template,
 };
 use crate::value::{Node, Reason};
-
-/// These stand in where nothing names the account or the region. Only the names of assets are made of them.
-const SOME_ACCOUNT: &str = "000000000000";
-const SOME_REGION: &str = "us-east-1";
 
 /// The beginning of the text that stands for a resource. The position of its template and its logical id follow.
 const SYMBOL: &str = "\u{1}resource ";
@@ -45,11 +41,11 @@ pub struct Known {
 /// What references evaluate to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum References {
-    /// Each resource of the app has a text that stands for it, so that a value tells which one it names.
+    /// A reference becomes a marker of its resource. This finds, for example, the layer that a function imports from another stack.
     Symbolic,
     /// The resources of the stack have their recorded values, and those of other stacks are unknown.
     Recorded,
-    /// A text says from where each value comes, so that two versions of a template can be compared.
+    /// A reference becomes a description of its source, such as `(export Orders)`. This shows whether a variable was edited.
     Described,
 }
 
@@ -58,8 +54,8 @@ pub(super) struct App<'a> {
     known: &'a Known,
     references: References,
     opened: Vec<OnceCell<Option<Opened>>>,
-    /// The outputs that are being evaluated, and under the empty name the templates that are being opened. Stacks may import
-    /// each other in a circle.
+    /// The evaluations that are in progress, to detect stacks that import each other in a circle. Each entry is the position of a
+    /// template and the name of an output. The name is empty while the template itself is being opened.
     waiting: RefCell<BTreeSet<(usize, String)>>,
 }
 

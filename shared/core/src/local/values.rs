@@ -1,4 +1,4 @@
-//! The values of a function or a task: those of its current template, and where that leaves one open, the deployed one.
+//! Evaluates the properties of a function or a task from its current template. A value that only a deploy can tell comes from the record.
 
 use std::collections::BTreeMap;
 
@@ -47,8 +47,8 @@ impl<'v> Values<'v> {
         condition.is_some_and(|condition| self.app.is_false(self.resource.position, condition))
     }
 
-    /// Names the variables that get a deployed value, although that deploy has taken it from somewhere else. `deployed` has the
-    /// templates of that deploy by their paths.
+    /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such
+    /// as another export. `deployed` has the templates of the last deploy by their paths.
     pub fn edited_variables(&self, deployed: &BTreeMap<String, Value>) -> Vec<String> {
         let own = self.resource.template();
         let mut earlier = self.resource.templates.to_vec();

@@ -132,10 +132,14 @@ fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &
         SourceOfCode::Zip(path) => Archive::of_zip(
             &fs::read(assembly.join(path)).map_err(|error| unusable(&assembly.join(path), &error))?,
         ),
-        SourceOfCode::Inline(code) => {
-            let name = if *runtime == Runtime::Node { "index.js" } else { "index.py" };
-            Ok(Archive::default().file(name, code.clone().into_bytes()))
-        }
+        SourceOfCode::Inline(code) if *runtime == Runtime::Node => Ok(Archive::default()
+            .file("index.js", code.clone().into_bytes())
+            // Handlers ask for `cfn-response` or for `./cfn-response`.
+            .file("cfn-response.js", include_bytes!("cfn_response.js").into())
+            .file("node_modules/cfn-response.js", include_bytes!("cfn_response.js").into())),
+        SourceOfCode::Inline(code) => Ok(Archive::default()
+            .file("index.py", code.clone().into_bytes())
+            .file("cfnresponse.py", include_bytes!("cfn_response.py").into())),
     };
     fs::create_dir_all(into).map_err(|error| unusable(into, &error))?;
     files
