@@ -10,6 +10,7 @@
 //   alone                 names the stack that is deployed without the others: `data`, `api` or `web`
 //   hint                  says that CloudFormation would refuse that, and which part of the hint is followed
 //   follow                is true if that stack is deployed with `--update-consumers`
+//   slow                  is true if Lambda needs seconds for each update while the commit is deployed
 
 const edit = (apply, when, rest) => ({ apply, when, ...rest });
 const next = (field, when) => edit((state) => (state[field] += 1), when);
@@ -40,6 +41,7 @@ const withReferencesOf = (other, { weak: _, ...state }) => (other.weak ? { ...st
 module.exports = {
   // Functions
   "new-code": next("code"),
+  "new-code-on-a-slow-day": { ...next("code"), slow: true },
   "new-layer": next("layer"),
   "change-variable": next("greeting"),
   "add-variable": on("debug"),

@@ -97,6 +97,7 @@ const commits = history.map(({ edits, states }, number) => {
     alone: alone ? changed.map(([, shop]) => shop.stacks[alone].node.path) : [],
     hint,
     updatesConsumers: follow ?? false,
+    hasSlowUpdates: edits.some((edit) => editOf(edit).slow),
     prunes: changed.some(([before, after]) => before.linkedStacks.length > after.linkedStacks.length),
   };
 });

@@ -65,6 +65,11 @@ impl Account {
         Ok(account)
     }
 
+    /// Lets updates of functions take six seconds, or no time.
+    pub fn set_slow_updates(&self, are_slow: bool) -> Result<()> {
+        Ok(self.aws.change_settings(&json!({ "slow_updates": if are_slow { 6 } else { 0 } }))?)
+    }
+
     /// Starts an account in which AWS takes no time, so that nothing has to be polled or tried again.
     pub fn start_without_delays() -> Result<Self> {
         let account = Self::start()?;

@@ -46,6 +46,7 @@ impl fmt::Display for Wanted {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct Commit {
     pub edits: Vec<String>,
     pub assembly: PathBuf,
@@ -62,6 +63,8 @@ pub(crate) struct Commit {
     pub updates_consumers: bool,
     /// Whether the app has lost a stack.
     pub prunes: bool,
+    /// Whether Lambda needs seconds for each update of a function.
+    pub has_slow_updates: bool,
 }
 
 /// What the app says about a stage. An address is `Stack.LogicalId`.

@@ -64,6 +64,7 @@ impl Team {
         arguments.extend(commit.updates_consumers.then(|| "--update-consumers".to_owned()));
         arguments.extend(commit.prunes.then(|| "--prune".to_owned()));
         let mut faults = Vec::new();
+        self.account.set_slow_updates(commit.has_slow_updates)?;
         let has_alarm = way == Way::Alarm && commit.hint.is_none();
         if let Some(earlier) = earlier.filter(|earlier| has_alarm && !goes_back(earlier, commit)) {
             faults.extend(self.deploy_and_undo(earlier, commit, &arguments)?);
