@@ -43,7 +43,7 @@ pub use functions::Consumer;
 pub use history::{EntryStatus, Fate, HistoryItem};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
-pub use profile::{config, config_of_profile};
+pub use profile::{config, config_of_profile, sign_in_may_prompt};
 pub use release::InCloudFormation;
 pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};

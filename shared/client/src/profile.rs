@@ -43,6 +43,13 @@ pub async fn config_of_profile(name: &str) -> SdkConfig {
     Box::pin(load(name, true)).await
 }
 
+/// Whether one of the user's profiles may ask a question on the terminal, for a second factor or in a program of its own.
+pub fn sign_in_may_prompt() -> bool {
+    let profiles =
+        read("AWS_CONFIG_FILE", "~/.aws/config") + &read("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials");
+    profiles.contains("mfa_serial") || profiles.contains("credential_process")
+}
+
 /// With `is_chosen`, only the profile gives credentials.
 async fn load(name: &str, is_chosen: bool) -> SdkConfig {
     let files = files();

@@ -81,6 +81,7 @@ mod single_resource_stacks;
 mod slow_days;
 mod snapshots;
 mod stack_roles;
+mod standby;
 mod state_copy;
 mod stops;
 mod synthesis;

@@ -3,7 +3,7 @@
 use aws_config::Region;
 use aws_config::sts::AssumeRoleProvider;
 use aws_credential_types::provider::SharedCredentialsProvider;
-use cdkd_client::{Client, Error, Result, config_of_profile};
+use cdkd_client::{Client, Error, Result, config_of_profile, sign_in_may_prompt};
 use cdkd_core::Code;
 
 use crate::Output;
@@ -16,6 +16,21 @@ pub async fn connect(output: &Output, terminal: &Terminal) -> Result<Client> {
 
 /// Does the same as [`connect`]. cdkd is looked for in `region` if the environment names none.
 pub async fn connect_in(region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<Client> {
+    let client = sign_in(region, output).await?;
+    announce(&client, output, terminal);
+    Ok(client)
+}
+
+/// Signs in on a thread that has no runtime, while CDK runs. Returns `None` if both might ask a question at the same time.
+pub fn sign_in_beside_cdk(region: Option<&str>, output: &Output) -> Option<Result<Client>> {
+    if sign_in_may_prompt() {
+        return None;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    Some(runtime.block_on(sign_in(region, output)))
+}
+
+pub async fn sign_in(region: Option<&str>, output: &Output) -> Result<Client> {
     let mut config = match &output.profile {
         Some(name) => Box::pin(config_of_profile(name)).await,
         None => Box::pin(cdkd_client::config()).await,
@@ -33,15 +48,17 @@ pub async fn connect_in(region: Option<&str>, output: &Output, terminal: &Termin
                 .await;
         config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(assumed)).build();
     }
-    let client = Box::pin(Client::of(&config)).await.map_err(|error| match &output.profile {
+    Box::pin(Client::of(&config)).await.map_err(|error| match &output.profile {
         Some(name) => of_profile(error, name),
         None => error,
-    })?;
+    })
+}
+
+pub fn announce(client: &Client, output: &Output, terminal: &Terminal) {
     if !output.quiet {
         let profile = output.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
         terminal.announce(&format!("account {}, region {}{profile}", client.account, client.region));
     }
-    Ok(client)
 }
 
 /// Says that it is the profile which lacks something, because credentials in the environment would not help.

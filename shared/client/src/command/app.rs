@@ -39,7 +39,7 @@ pub struct AppOptions {
 }
 
 /// An application and the stacks of it that are meant.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct App {
     /// The cloud assembly: a folder, or a zip.
     pub assembly: PathBuf,
@@ -190,9 +190,30 @@ impl App {
     /// Runs `cdk synth` with these further arguments.
     pub fn synthesize(&self, arguments: &[String], region: Option<&str>, output: &Output) -> Result<()> {
         // The standard output is for the result of this command.
+        relay::run(self.synth_command(arguments, region, output)?, Relayed::Both)
+    }
+
+    pub fn synth_command(
+        &self,
+        arguments: &[String],
+        region: Option<&str>,
+        output: &Output,
+    ) -> Result<Command> {
         let mut synth = self.cdk(&["synth", "--quiet"], region, output)?;
         synth.args(arguments);
-        relay::run(synth, Relayed::Both)
+        Ok(synth)
+    }
+
+    /// Returns the command with which CDK runs the app.
+    pub fn command(&self) -> Option<String> {
+        self.options.app.clone().or_else(|| self.settings.text("app").ok()?)
+    }
+
+    /// Returns the same app with another command.
+    pub fn with_command(&self, command: String) -> Self {
+        let mut app = self.clone();
+        app.options.app = Some(command);
+        app
     }
 
     /// Runs `cdk synth` for the stacks, which prints their templates.

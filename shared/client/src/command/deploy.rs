@@ -15,6 +15,7 @@ use crate::follow::follow;
 use crate::plan::Plan;
 use crate::request::{PlanArguments, Request, StackSelection};
 use crate::settings::{Settings, variable, write};
+use crate::standby::Standby;
 use crate::terminal::Terminal;
 use crate::watch::watch;
 use crate::{Output, show};
@@ -93,15 +94,20 @@ impl Deploy {
         } else if self.dry_run {
             Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(output, terminal)).await
         } else {
-            Box::pin(self.once(output, terminal)).await.map(drop)
+            Box::pin(self.once(&Standby::default(), output, terminal)).await.map(drop)
         }
     }
 
     /// Deploys, and prints what became of it. Returns the client and the result of the run, unless only commands are printed.
-    pub async fn once(&self, output: &Output, terminal: &Terminal) -> Result<Option<(Client, ResultView)>> {
+    pub async fn once(
+        &self,
+        standby: &Standby,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<Option<(Client, ResultView)>> {
         let mut request = match self.plan.clone() {
             Some(id) => Box::pin(self.planning.request_of_plan(id, output, terminal)).await?,
-            None => Box::pin(self.planning.request(output, terminal)).await?,
+            None => Box::pin(self.planning.request_with(standby, output, terminal)).await?,
         };
         let outputs_file = request.setting(|settings| self.outputs_file(settings))?;
         let approver = self.complete(&mut request)?;
@@ -180,7 +186,7 @@ async fn after_rollback(client: &Client, error: Error, terminal: &Terminal) -> E
 pub async fn publish_assets(selection: &StackSelection, output: &Output, terminal: &Terminal) -> Result<()> {
     let mut input = StartDeploy::default();
     input.options.publish_only = true;
-    let mut request = Box::pin(selection.request(input, output, terminal)).await?;
+    let mut request = Box::pin(selection.request(input, &Standby::default(), output, terminal)).await?;
     if output.print {
         request.print(output, terminal);
         return Ok(());

@@ -40,6 +40,7 @@ mod settings;
 mod show;
 mod stacks;
 mod stage;
+mod standby;
 mod storage;
 mod synthesis;
 mod terminal;

@@ -24,13 +24,17 @@ pub enum Relayed {
 }
 
 pub fn run(command: Command, relayed: Relayed) -> Result<()> {
-    let failed = |message: String| Error::of(Code::SynthesisFailed, message);
     let program = command.get_program().display().to_string();
-    match status(command, relayed) {
-        Ok(status) if status.success() => Ok(()),
-        Ok(_) => Err(failed("`cdk synth` has failed".to_owned()).hint("see its output above")),
-        Err(error) => Err(failed(format!("{program}: {error}"))),
+    let status = status(command, relayed);
+    check(status.map_err(|error| Error::of(Code::SynthesisFailed, format!("{program}: {error}")))?)
+}
+
+/// Fails unless the tool has succeeded.
+pub fn check(status: ExitStatus) -> Result<()> {
+    if status.success() {
+        return Ok(());
     }
+    Err(Error::of(Code::SynthesisFailed, "`cdk synth` has failed").hint("see its output above"))
 }
 
 fn status(mut command: Command, relayed: Relayed) -> io::Result<ExitStatus> {
@@ -47,16 +51,31 @@ fn status(mut command: Command, relayed: Relayed) -> io::Result<ExitStatus> {
     let mut child = command.stderr(writer).spawn()?;
     // The pipe ends only once the command has given up its end too.
     drop(command);
-    let (ended, end) = mpsc::channel::<()>();
-    thread::spawn(move || {
-        let log = Terminal::default();
-        for line in BufReader::new(reader).split(b'\n').map_while(io::Result::ok) {
-            let line = String::from_utf8_lossy(&line).trim_end_matches('\r').replace('\r', "\n");
-            log.announce(&console::strip_ansi_codes(&line));
-        }
-        drop(ended);
-    });
+    let messages = Messages::relay(reader);
     let status = child.wait();
-    let _ended = end.recv_timeout(LAST_MESSAGES);
+    messages.finish();
     status
+}
+
+/// A thread that passes on the lines of a pipe.
+pub struct Messages(mpsc::Receiver<()>);
+
+impl Messages {
+    pub fn relay(reader: io::PipeReader) -> Self {
+        let (ended, end) = mpsc::channel::<()>();
+        thread::spawn(move || {
+            let log = Terminal::default();
+            for line in BufReader::new(reader).split(b'\n').map_while(io::Result::ok) {
+                let line = String::from_utf8_lossy(&line).trim_end_matches('\r').replace('\r', "\n");
+                log.announce(&console::strip_ansi_codes(&line));
+            }
+            drop(ended);
+        });
+        Self(end)
+    }
+
+    /// Waits for the last messages of a tool that has ended.
+    pub fn finish(self) {
+        let _ended = self.0.recv_timeout(LAST_MESSAGES);
+    }
 }

@@ -1,6 +1,8 @@
 //! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into an upload and the input of a run.
 
 use std::path::Path;
+use std::thread;
+use std::time::Instant;
 
 use cdkd_client::{Assembly, Client, Error, Machine, Result};
 use cdkd_core::Code;
@@ -14,12 +16,13 @@ use cdkd_core::input::triggers::RollbackTriggers;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::account::connect_in;
+use crate::account::{announce, connect_in, sign_in, sign_in_beside_cdk};
 use crate::accounts::{Installations, check_input};
 use crate::app::App;
 use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
 use crate::settings::Settings;
+use crate::standby::Standby;
 use crate::synthesis::Synthesis;
 use crate::terminal::Terminal;
 use crate::{Output, assignment, cdk_flags, moves, print, show};
@@ -185,6 +188,7 @@ impl StackSelection {
     pub async fn request(
         &self,
         mut input: StartDeploy,
+        standby: &Standby,
         output: &Output,
         terminal: &Terminal,
     ) -> Result<Request> {
@@ -193,15 +197,39 @@ impl StackSelection {
             terminal.note(&note);
         }
         let region = self.region.as_deref();
-        let synthesis =
-            Synthesis { app: &app, all: self.all, exclusively: self.exclusively, region, output, terminal };
-        let bundled = synthesis.begin()?;
+        let synthesis = Synthesis {
+            app: &app,
+            all: self.all,
+            exclusively: self.exclusively,
+            region,
+            standby,
+            output,
+            terminal,
+        };
+        let began = Instant::now();
+        let (bundled, signed_in, commit) = thread::scope(|scope| {
+            let signing_in =
+                scope.spawn(|| app.source.as_ref().and_then(|_| sign_in_beside_cdk(region, output)));
+            let commit = scope.spawn(|| app.commit());
+            (synthesis.begin(), signing_in.join().unwrap_or_default(), commit.join().unwrap_or_default())
+        });
+        let bundled = bundled?;
+        let first_run = began.elapsed();
         let zip = app.zip()?;
-        let client = connect_in(region, output, terminal).await?;
+        let client = match signed_in {
+            Some(client) => client?,
+            None => sign_in(region, output).await?,
+        };
+        announce(&client, output, terminal);
+        if !input.options.publish_only {
+            input.commit = commit;
+        }
         input.stacks = if self.all { top_level(&app, &client)? } else { app.stacks.clone() };
         input.region.clone_from(&self.region);
         input.options.exclusively = self.exclusively;
+        let began = Instant::now();
         let manifests = synthesis.complete(bundled, &selection(&input, &client)?)?;
+        synthesis.report(first_run + began.elapsed());
         let upload = match zip {
             Some(zip) => Upload::Zip(zip),
             None => Upload::Folder(Assembly::open_for(&app.assembly, manifests.as_ref(), &terminal.meter())?),
@@ -214,6 +242,16 @@ impl StackSelection {
 
 impl PlanArguments {
     pub async fn request(&self, output: &Output, terminal: &Terminal) -> Result<Request> {
+        self.request_with(&Standby::default(), output, terminal).await
+    }
+
+    /// Does the same as [`Self::request`], with a synthesis that may have been started already.
+    pub async fn request_with(
+        &self,
+        standby: &Standby,
+        output: &Output,
+        terminal: &Terminal,
+    ) -> Result<Request> {
         let mut input = StartDeploy {
             adopt: (!self.existing.is_empty()).then(|| Adoption::Resources(by_name(&self.existing))),
             parameters: by_name(&self.parameters),
@@ -242,11 +280,10 @@ impl PlanArguments {
             input.options.on_export_removal = OnExportRemoval::Retire;
         }
         input.options.on_data_loss = self.on_data_loss();
-        let mut request = Box::pin(self.selection.request(input, output, terminal)).await?;
+        let mut request = Box::pin(self.selection.request(input, standby, output, terminal)).await?;
         if let Some(app) = &request.app {
             request.input.app_name =
                 self.app_name.clone().map_or_else(|| app.name(), |name| Ok(Some(name)))?;
-            request.input.commit = app.commit();
             let all_stacks =
                 assembly::Request { stacks: Vec::new(), ..selection(&request.input, &request.client)? };
             if let Some(listed) =

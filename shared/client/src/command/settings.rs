@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The settings of the app in a folder, and then those of the user.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     pub folder: PathBuf,
     files: Vec<(PathBuf, Value)>,

@@ -4,6 +4,7 @@
 //! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
@@ -15,6 +16,7 @@ use cdkd_core::assembly::{AssemblyReader, Request};
 use crate::Output;
 use crate::app::App;
 use crate::relay::Relayed;
+use crate::standby::{Standby, SynthesisArguments};
 use crate::terminal::Terminal;
 
 /// After so many runs for some of its stacks, an app is bundled as a whole.
@@ -30,6 +32,7 @@ pub struct Synthesis<'a> {
     pub exclusively: bool,
     /// The region of the stacks that name none.
     pub region: Option<&'a str>,
+    pub standby: &'a Standby,
     pub output: &'a Output,
     pub terminal: &'a Terminal,
 }
@@ -48,7 +51,7 @@ impl Synthesis<'_> {
         let Some(source) = &app.source else { return Ok(Bundled::All) };
         self.terminal.note(&format!("synthesizing {}", source.display()));
         if app.stacks.is_empty() && !self.all {
-            return app.synthesize(&[], region, output).map(|()| Bundled::All);
+            return self.synthesize(&[]).map(|()| Bundled::All);
         }
         // The last assembly is a good guess. Without one, a name is most likely a construct path.
         let guess = self.declared().unwrap_or_else(|_| {
@@ -105,14 +108,29 @@ impl Synthesis<'_> {
             self.terminal.note(&format!("bundling {}", names.join(", ")));
             self.bundle(&bundled)?;
         }
-        self.app.synthesize(&[IGNORE_ERRORS.to_owned()], self.region, self.output)
+        self.synthesize(&[IGNORE_ERRORS.to_owned()])
     }
 
     fn bundle(&self, paths: &Paths) -> Result<()> {
         let flags = ["--exclusively", IGNORE_ERRORS].map(str::to_owned);
         let arguments: Vec<String> =
             flags.into_iter().chain(paths.iter().map(|path| as_pattern(path))).collect();
-        self.app.synthesize(&arguments, self.region, self.output)
+        self.synthesize(&arguments)
+    }
+
+    fn synthesize(&self, flags: &[String]) -> Result<()> {
+        let arguments = SynthesisArguments { flags: flags.to_vec(), region: self.region.map(str::to_owned) };
+        match self.standby.synthesize(arguments) {
+            Some(outcome) => outcome,
+            None => self.app.synthesize(flags, self.region, self.output),
+        }
+    }
+
+    /// Says how long the synthesis has taken, if there was one.
+    pub fn report(&self, time: Duration) {
+        if self.app.source.is_some() {
+            self.terminal.note(&describe(time, &self.app.command().unwrap_or_default()));
+        }
     }
 
     /// Returns the stacks that are meant according to the manifests which are in the folder of the assembly now.
@@ -131,6 +149,20 @@ impl Synthesis<'_> {
 /// but it turns off checks of the chosen stacks, too.
 const IGNORE_ERRORS: &str = "--ignore-errors";
 
+fn describe(time: Duration, command: &str) -> String {
+    /// Below this, a faster runner would save too little to be worth a hint.
+    const SLOW: Duration = Duration::from_secs(4);
+    let has = |words: &[&str]| command.split_whitespace().any(|word| words.contains(&word));
+    let took = format!("the synthesis took {:.1} s", time.as_secs_f64());
+    if time < SLOW || !has(&["ts-node"]) || has(&["--swc", "--transpile-only", "-T"]) {
+        return took;
+    }
+    format!(
+        "{took}. `ts-node` is slow to check types. Install `tsx` and TypeScript 7, and set `app` in `cdk.json` to \
+         `npx tsc --noEmit && npx tsx FILE`"
+    )
+}
+
 fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
     stacks.into_iter().filter_map(|n| Some(assembly.stacks.get(*n)?.artifact.display_name.clone())).collect()
 }
@@ -141,4 +173,18 @@ fn as_pattern(path: &str) -> String {
         r"\*?[]{}()!+@|#".contains(character).then_some('\\').into_iter().chain([character])
     };
     path.chars().flat_map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cure_is_named_only_if_ts_node_is_the_cause() {
+        let names_cure = |seconds, command| describe(Duration::from_secs(seconds), command).contains("tsx");
+        assert!(names_cure(9, "npx ts-node --prefer-ts-exts bin/app.ts"));
+        assert!(!names_cure(1, "npx ts-node bin/app.ts"));
+        assert!(!names_cure(9, "npx ts-node --swc bin/app.ts"));
+        assert_eq!(describe(Duration::from_secs(9), "python3 app.py"), "the synthesis took 9.0 s");
+    }
 }

@@ -9,11 +9,12 @@ use cdkd_core::run::reports::result::ResultView;
 use crate::Output;
 use crate::deploy::Deploy;
 use crate::follow::now;
+use crate::standby::Standby;
 use crate::terminal::{Color, Terminal};
 use crate::watched_files::{Stamps, WatchedFiles, changed};
 
 /// The time between two polls of the files. They have to stay the same for as long, because an editor may save several.
-const FILES: Duration = Duration::from_millis(200);
+const FILES: Duration = Duration::from_millis(100);
 /// The time between two polls of the logs.
 const LOGS: Duration = Duration::from_secs(2);
 
@@ -29,8 +30,9 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
     let files = WatchedFiles::new(&app.settings, &written)?;
     let mut logs = Logs { functions: FunctionLogs::since(now()), client: None, failure: None };
     let mut deployed = files.stamps();
+    let standby = Standby::default();
     loop {
-        match Box::pin(deploy.once(output, terminal)).await {
+        match Box::pin(deploy.once(&standby, output, terminal)).await {
             Ok(Some((client, result))) if !deploy.no_logs => logs.add(client, &result, terminal).await,
             Ok(_) => {}
             Err(error) if error.is(Code::StillRunning) => return Err(error),
@@ -38,6 +40,10 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
         }
         terminal.clear();
         terminal.announce(&format!("watching {} files; Ctrl-C ends it", deployed.len()));
+        // The settings are read again, because the user may have changed the command of the app.
+        if let Ok(app) = deploy.planning.selection.of.app() {
+            standby.prepare(&app, output);
+        }
         deployed = next_change(&files, &deployed, &mut logs, terminal).await;
     }
 }

@@ -1,0 +1,138 @@
+//! Starts the next `cdk synth` of `watch` while the user is still typing.
+//!
+//! The real CDK CLI starts the real command of the app, with a script that loads the libraries and then pauses before the first module
+//! of the user. After a save, only the app itself is left to run. `docs/internals/decisions/synthesis-starts-before-the-save.md` has
+//! the reasons.
+
+mod app_command;
+mod configuration;
+mod process;
+mod type_check;
+
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use cdkd_client::Result;
+
+use self::app_command::AppCommand;
+use self::configuration::Configuration;
+use self::process::PausedSynthesis;
+use self::type_check::TypeCheck;
+use crate::Output;
+use crate::app::App;
+use crate::settings::variable;
+
+/// What a command asks of `cdk synth`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SynthesisArguments {
+    pub flags: Vec<String>,
+    /// The region of the stacks that name none.
+    pub region: Option<String>,
+}
+
+#[derive(Default)]
+pub struct Standby(RefCell<State>);
+
+#[derive(Default)]
+struct State {
+    /// The next synthesis will most likely have the arguments of the last one, and use the same files of CDK.
+    last_arguments: Option<SynthesisArguments>,
+    last_modules: Vec<PathBuf>,
+    prepared: Option<Prepared>,
+}
+
+struct Prepared {
+    synthesis: PausedSynthesis,
+    type_check: Option<TypeCheck>,
+    configuration: Configuration,
+}
+
+impl Standby {
+    /// Starts the next synthesis, if the app has a command for which that is safe.
+    pub fn prepare(&self, app: &App, output: &Output) {
+        let mut state = self.0.borrow_mut();
+        state.prepared = None;
+        state.prepared = state.start(app, output);
+    }
+
+    /// Finishes the prepared synthesis. Returns `None` if there is none that fits, so that the caller has to run `cdk synth`.
+    pub fn synthesize(&self, arguments: SynthesisArguments) -> Option<Result<()>> {
+        let mut state = self.0.borrow_mut();
+        let has_same_arguments = state.last_arguments.as_ref() == Some(&arguments);
+        state.last_arguments = Some(arguments);
+        let mut prepared = state.prepared.take()?;
+        if !has_same_arguments || prepared.configuration.has_changed() {
+            return None;
+        }
+        let outcome = prepared.finish()?;
+        if outcome.is_ok() {
+            state.last_modules = prepared.synthesis.used_modules().unwrap_or_default();
+        }
+        Some(outcome)
+    }
+}
+
+impl State {
+    fn start(&self, app: &App, output: &Output) -> Option<Prepared> {
+        let arguments = self.last_arguments.as_ref()?;
+        // With `--verbose`, CDK prints more than a pipe holds, and would block before it starts the app.
+        if cfg!(not(unix)) || output.verbose || runs_user_code_early(app, output) {
+            return None;
+        }
+        let command = AppCommand::parse(&app.command()?)?;
+        let folder = app.source.as_ref()?.canonicalize().ok()?;
+        let entry = folder.join(&command.entry).canonicalize().ok()?;
+        installed(entry.parent()?, "aws-cdk-lib")?;
+        let configuration = Configuration::of(&folder, &entry);
+        let synthesis = PausedSynthesis::start(&command, &entry, &self.last_modules, |command| {
+            app.with_command(command)
+                .synth_command(&arguments.flags, arguments.region.as_deref(), output)
+                .ok()
+        })?;
+        let type_check = match command.tsc {
+            Some(flags) => Some(TypeCheck::find(&folder, flags)?),
+            None => None,
+        };
+        Some(Prepared { synthesis, type_check, configuration })
+    }
+}
+
+impl Prepared {
+    fn finish(&mut self) -> Option<Result<()>> {
+        let Some(type_check) = &self.type_check else { return self.synthesis.resume() };
+        if type_check.writes_files {
+            return match type_check.run() {
+                Ok(()) => self.synthesis.resume(),
+                failed => Some(failed),
+            };
+        }
+        thread::scope(|scope| {
+            let checking = scope.spawn(|| type_check.run());
+            let synthesized = self.synthesis.resume();
+            match checking.join().ok()? {
+                Ok(()) => synthesized,
+                failed => Some(failed),
+            }
+        })
+    }
+}
+
+/// Whether CDK or Node.js would run a build, a plugin or a module of the user before the pause, and so before the save.
+fn runs_user_code_early(app: &App, output: &Output) -> bool {
+    let is_set = |name: &str| {
+        app.settings.has(name)
+            || variable(&format!("CDK_{}", name.to_uppercase())).is_some()
+            || output.for_cdk.iter().any(|flag| flag.starts_with(&format!("--{name}")))
+    };
+    let is_harmless = |option: &str| {
+        ["--enable-source-maps", "--max-", "--max_", "--no-"].iter().any(|known| option.starts_with(known))
+    };
+    let node_options = variable("NODE_OPTIONS").unwrap_or_default();
+    is_set("build") || is_set("plugin") || !node_options.split_whitespace().all(is_harmless)
+}
+
+/// Finds a package or a program in the `node_modules` of a folder or of one above it.
+fn installed(folder: &Path, name: &str) -> Option<PathBuf> {
+    folder.ancestors().map(|folder| folder.join("node_modules").join(name)).find(|path| path.exists())
+}

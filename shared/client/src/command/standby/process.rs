@@ -1,0 +1,86 @@
+//! One `cdk synth` that has been started early. `preload.cjs` describes the files through which its app is controlled.
+
+use std::io::{self, PipeReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+use std::{fs, thread};
+
+use cdkd_client::Result;
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::app_command::AppCommand;
+use crate::print::quoted;
+use crate::relay::{self, Messages};
+
+const POLL: Duration = Duration::from_millis(5);
+
+pub struct PausedSynthesis {
+    cdk: Child,
+    messages: Option<PipeReader>,
+    /// The app ends by itself when this folder is removed.
+    folder: TempDir,
+}
+
+impl PausedSynthesis {
+    /// `cdk` returns the command of CDK for the command of an app. `modules` are the files that the app loads while it waits.
+    pub fn start(
+        app: &AppCommand,
+        entry: &Path,
+        modules: &[PathBuf],
+        cdk: impl FnOnce(String) -> Option<Command>,
+    ) -> Option<Self> {
+        let folder = TempDir::with_prefix("cdkd-standby-").ok()?;
+        let script = folder.path().join("preload.cjs");
+        let settings = json!({ "parent": std::process::id(), "entry": entry.to_str()?, "modules": modules });
+        fs::write(&script, include_str!("preload.cjs")).ok()?;
+        fs::write(folder.path().join("settings.json"), settings.to_string()).ok()?;
+        let (messages, writer) = io::pipe().ok()?;
+        let mut command = cdk(app.with_preload(&quoted(script.to_str()?)))?;
+        let cdk =
+            command.stdin(Stdio::null()).stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
+        Some(Self { cdk, messages: Some(messages), folder })
+    }
+
+    /// Lets the app go on, and waits for the end of `cdk synth`. Returns `None` if the synthesis has to start anew.
+    pub fn resume(&mut self) -> Option<Result<()>> {
+        fs::write(self.file("go"), "").ok()?;
+        // Without this file, CDK has failed before the save, perhaps for a reason that the save has removed.
+        while !self.file("started").exists() {
+            if self.is_outdated() || self.cdk.try_wait().ok()?.is_some() {
+                return None;
+            }
+            thread::sleep(POLL);
+        }
+        let messages = Messages::relay(self.messages.take()?);
+        while !self.is_outdated() {
+            if let Some(status) = self.cdk.try_wait().ok()? {
+                messages.finish();
+                return Some(relay::check(status));
+            }
+            thread::sleep(POLL);
+        }
+        None
+    }
+
+    /// Returns the files of CDK that the app has used, once it has ended.
+    pub fn used_modules(&self) -> Option<Vec<PathBuf>> {
+        serde_json::from_slice(&fs::read(self.file("modules.json")).ok()?).ok()
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.file("outdated").exists()
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+}
+
+impl Drop for PausedSynthesis {
+    fn drop(&mut self) {
+        // If CDK saw its app end, it would remove the lock of the output folder, which the next synthesis may have by then.
+        let _ended = self.cdk.kill().and_then(|()| self.cdk.wait());
+    }
+}

@@ -1,0 +1,218 @@
+//! The TypeScript app of the real `cdk init`, with the five stacks of `tests/typescript/shop.ts`.
+
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use serde_json::{Value, json};
+
+use crate::{LocalAws, local_program, workspace};
+
+type Result<T> = std::result::Result<T, String>;
+
+/// How long a test waits for a synthesis and a deploy on a busy machine.
+const PATIENCE: Duration = Duration::from_mins(10);
+
+/// What runs the TypeScript of an app.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Runner {
+    /// This is what `cdk init` chooses.
+    Tsx,
+    /// This is what it chose in earlier versions.
+    TsNode,
+}
+
+pub struct InitApp<'a> {
+    aws: &'a LocalAws,
+    /// The name of the function, with which the names of the stacks begin too.
+    name: String,
+    pub folder: PathBuf,
+    /// The temporary folder of all commands.
+    temporary: PathBuf,
+}
+
+impl<'a> InitApp<'a> {
+    pub fn create(aws: &'a LocalAws, name: &str, runner: Runner) -> Result<Self> {
+        let home = aws.folder().join(name);
+        let app = Self { aws, name: name.to_owned(), folder: home.join("shop"), temporary: home.join("tmp") };
+        for folder in [&app.folder, &app.temporary] {
+            fs::create_dir_all(folder).map_err(|error| error.to_string())?;
+        }
+        let packages = workspace::npm_packages_of(match runner {
+            Runner::Tsx => "tests/typescript/tsx",
+            Runner::TsNode => "tests/typescript/ts-node",
+        })?;
+        let mut init = app.command(&packages.join(".bin/cdk"))?;
+        init.args(["init", "app", "--language=typescript", "--generate-only"]);
+        workspace::run(init.stdout(Stdio::null()).stderr(Stdio::null()))?;
+        symlink(packages, app.folder.join("node_modules")).map_err(|error| error.to_string())?;
+        if runner == Runner::TsNode {
+            app.change_settings(|settings| {
+                settings["app"] = json!("npx ts-node --prefer-ts-exts bin/shop.ts")
+            })?;
+        }
+        app.save("bin/shop.ts", include_str!("../../typescript/shop.ts"))?;
+        app.save_code(0)?;
+        app.save_greeting(0)?;
+        Ok(app)
+    }
+
+    pub fn save(&self, file: &str, content: &str) -> Result<()> {
+        let path = self.folder.join(file);
+        let written =
+            path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, content));
+        written.map_err(|error| format!("{file}: {error}"))
+    }
+
+    /// Changes the code of the function.
+    pub fn save_code(&self, number: u32) -> Result<()> {
+        let code =
+            format!("import os\nhandler = lambda event, context: [{number}, int(os.environ['GREETING'])]\n");
+        self.save("handler/index.py", &code)
+    }
+
+    /// Changes a module of the app, which sets a variable of the function.
+    pub fn save_greeting(&self, number: u32) -> Result<()> {
+        self.save("lib/greeting.ts", &format!("export const GREETING: string = '{number}';\n"))
+    }
+
+    /// Changes `cdk.json`.
+    pub fn change_settings(&self, change: impl FnOnce(&mut Value)) -> Result<()> {
+        let text = fs::read_to_string(self.folder.join("cdk.json")).map_err(|error| error.to_string())?;
+        let mut settings = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+        change(&mut settings);
+        self.save("cdk.json", &settings.to_string())
+    }
+
+    /// Invokes the function, which returns the numbers of its code and of its greeting.
+    pub fn live(&self) -> Result<Value> {
+        Ok(self.aws.api().invoke(&self.name, &json!({}))?)
+    }
+
+    pub fn cdk(&self) -> Result<Command> {
+        self.command(&self.folder.join("node_modules/.bin/cdk"))
+    }
+
+    pub fn cdkdctl(&self) -> Result<Command> {
+        self.command(&local_program("cdkdctl")?)
+    }
+
+    /// Returns a command in the folder of the app, which calls nothing but the emulator.
+    fn command(&self, program: &Path) -> Result<Command> {
+        let mut command = self.aws.api().cdkdctl_at(program);
+        let path = format!(
+            "{}:{}:{}",
+            self.launchers()?.display(),
+            workspace::node_folder()?.display(),
+            env::var("PATH").unwrap_or_default()
+        );
+        command.current_dir(&self.folder).env("PATH", path).env("HOME", &self.temporary);
+        command
+            .env("TMPDIR", &self.temporary)
+            .env("CDK_NOTICES", "false")
+            .env("npm_config_update_notifier", "false");
+        command.env_remove("NODE_OPTIONS");
+        for name in [
+            "AWS_EC2_METADATA_DISABLED",
+            "CDK_DISABLE_CLI_TELEMETRY",
+            "CDK_DISABLE_VERSION_CHECK",
+            "CDK_S3_FORCE_PATH_STYLE",
+            "npm_config_offline",
+        ] {
+            command.env(name, "true");
+        }
+        Ok(command)
+    }
+
+    /// Returns a folder with `npx`. The one beside the `node` of the Python environment is a copy that does not find its files.
+    fn launchers(&self) -> Result<&Path> {
+        let link = self.temporary.join("npx");
+        if !link.exists() {
+            let npx = workspace::node_folder()?.join("../lib/node_modules/npm/bin/npx-cli.js");
+            let script = format!("#!/bin/sh\nexec node '{}' \"$@\"\n", npx.display());
+            let files = crate::Archive::default().executable("npx", script.into_bytes());
+            files.unpack(&self.temporary).map_err(|error| error.to_string())?;
+        }
+        Ok(&self.temporary)
+    }
+
+    /// Starts a command that runs until it is interrupted.
+    pub fn start(&self, command: &mut Command) -> Result<Watching> {
+        let log = self.temporary.join("watch.log");
+        let started = File::create(&log)
+            .and_then(|file| command.stdout(file.try_clone()?).stderr(file).process_group(0).spawn());
+        Ok(Watching { process: started.map_err(|error| error.to_string())?, log })
+    }
+
+    /// Whether `cdkdctl watch` has prepared the next synthesis.
+    pub fn is_standing_by(&self) -> bool {
+        fs::read_dir(&self.temporary)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|entry| entry.path().join("waiting").exists())
+    }
+}
+
+/// A running `watch` in a process group of its own, which ends when this is dropped.
+pub struct Watching {
+    process: Child,
+    log: PathBuf,
+}
+
+impl Watching {
+    pub fn output(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
+    /// Returns how often the command has printed a text.
+    pub fn count(&self, text: &str) -> usize {
+        self.output().matches(text).count()
+    }
+
+    pub fn wait_until(&self, is_done: impl Fn() -> bool) -> Result<()> {
+        let began = Instant::now();
+        while !is_done() {
+            if began.elapsed() > PATIENCE || !self.has_processes() && !is_done() {
+                return Err(format!("`watch` has not got further than this: {}", self.output()));
+            }
+            thread::sleep(Duration::from_millis(25));
+        }
+        Ok(())
+    }
+
+    /// Presses Ctrl-C, and waits until no process of the group is left.
+    pub fn interrupt(&mut self) -> Result<()> {
+        self.signal("INT");
+        self.process.wait().map_err(|error| error.to_string())?;
+        self.wait_until(|| !self.has_processes())
+    }
+
+    /// A process that has ended does not count, even if its parent has not asked for its status yet.
+    fn has_processes(&self) -> bool {
+        let group = self.process.id().to_string();
+        let is_member = |folder: PathBuf| {
+            let status = fs::read_to_string(folder.join("stat")).unwrap_or_default();
+            let fields: Vec<&str> = status.rsplit(") ").next().unwrap_or_default().split(' ').collect();
+            matches!(fields[..], [state, _parent, own_group, ..] if state != "Z" && own_group == group)
+        };
+        is_member(Path::new("/proc").join(&group))
+            || fs::read_dir("/proc").into_iter().flatten().flatten().any(|entry| is_member(entry.path()))
+    }
+
+    fn signal(&self, name: &str) {
+        let kill = format!("kill -{name} -{}", self.process.id());
+        let _gone = Command::new("sh").args(["-c", &kill]).stderr(Stdio::null()).status();
+    }
+}
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        self.signal("KILL");
+        let _ended = self.process.wait();
+    }
+}
