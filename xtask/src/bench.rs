@@ -20,6 +20,7 @@ mod stacks;
 mod start;
 mod template;
 mod upload;
+mod watch;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -92,6 +93,8 @@ enum Deploys {
     Change,
     /// Eight kinds of change in stacks of the real `aws-cdk-lib`, beside hotswaps; needs Node.js
     Everyday,
+    /// From the save until it is live, with the synthesis, beside `cdk watch`
+    Watch,
     /// Twelve stacks in a branching graph
     Graph,
     /// Up to 100 stacks that have not changed
@@ -114,6 +117,7 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
     let measure = |part: &Deploys| match part {
         Deploys::Change => change::measure(),
         Deploys::Everyday => everyday::measure(),
+        Deploys::Watch => watch::measure(),
         Deploys::Graph => graph::branching(),
         Deploys::Unchanged => graph::unchanged(),
         Deploys::Large => graph::large(),
