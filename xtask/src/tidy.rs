@@ -13,10 +13,10 @@ const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 /// Those that examine all stacks.
 const SEARCHES: [&str; 2] = ["drift", "scrub"];
 
-/// The letters of the groups in `docs/internals/rules.md`. The name of a rule is its letter and a number.
+/// The letters of the groups in `docs/internals/requirements.md`. The name of a rule is its letter and a number.
 const GROUPS: &str = "EGSATLPFU";
 
-/// The line in `docs/internals/rules.md` that marks a rule without a test.
+/// The line in `docs/internals/requirements.md` that marks a rule without a test.
 const NOT_BUILT: &str = "Not built yet.";
 
 /// Marks of comments that cite notes which were never part of this repository.
@@ -287,23 +287,23 @@ pub(crate) fn sources() -> Vec<(String, String)> {
     sources
 }
 
-/// Returns the rules of `docs/internals/rules.md`, and whether each is marked as not built.
+/// Returns the rules of `docs/internals/requirements.md`, and whether each is marked as not built.
 fn rules() -> BTreeMap<String, bool> {
-    let page = fs::read_to_string(workspace::root().join("docs/internals/rules.md")).unwrap();
+    let page = fs::read_to_string(workspace::root().join("docs/internals/requirements.md")).unwrap();
     let mut rules = BTreeMap::new();
     for rule in page.split("\n### ").skip(1) {
         let (heading, text) = rule.split_once('\n').unwrap();
         let (number, _title) = heading
             .split_once(": ")
-            .unwrap_or_else(|| panic!("docs/internals/rules.md: `{heading}` has no title"));
+            .unwrap_or_else(|| panic!("docs/internals/requirements.md: `{heading}` has no title"));
         assert!(
             is_rule(number),
-            "docs/internals/rules.md: `{number}` is not one of the letters {GROUPS} and a number"
+            "docs/internals/requirements.md: `{number}` is not one of the letters {GROUPS} and a number"
         );
         let is_marked = text.lines().any(|line| line == NOT_BUILT);
         assert!(
             rules.insert(number.to_owned(), is_marked).is_none(),
-            "docs/internals/rules.md has {number} twice"
+            "docs/internals/requirements.md has {number} twice"
         );
     }
     rules
@@ -365,7 +365,7 @@ fn every_rule_that_is_cited_is_in_the_list() {
     }
     assert!(
         unknown.is_empty(),
-        "docs/internals/rules.md does not have these rules: correct the number, or describe the rule there: {unknown:#?}"
+        "docs/internals/requirements.md does not have these rules: correct the number, or describe the rule there: {unknown:#?}"
     );
 }
 
@@ -384,11 +384,11 @@ fn every_rule_has_a_test_or_is_marked_as_not_built() {
     assert!(
         untested.is_empty(),
         "no test has a name that begins with the number of these rules: write one (`fn e24_…`), or put the line \
-         `{NOT_BUILT}` below their headings in docs/internals/rules.md: {untested:?}"
+         `{NOT_BUILT}` below their headings in docs/internals/requirements.md: {untested:?}"
     );
     assert!(
         built.is_empty(),
-        "these rules have a test now: remove the line `{NOT_BUILT}` below their headings in docs/internals/rules.md: {built:?}"
+        "these rules have a test now: remove the line `{NOT_BUILT}` below their headings in docs/internals/requirements.md: {built:?}"
     );
 }
 
