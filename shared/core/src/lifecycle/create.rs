@@ -170,7 +170,10 @@ impl Engine<'_> {
         }
         // CloudFormation names a resource itself, and replaces it if its template has another name later.
         let mut new_ids = target.new_ids.clone();
-        if let (Some(rule), Some(name), false) = (&target.schema.name, name, provider.is_opaque()) {
+        if let Some(rule) = &target.schema.name
+            && let Some(name) = name
+            && !provider.is_opaque()
+        {
             let (Name::New(text) | Name::Former(text)) = &name;
             request.body[&rule.property] = json!(text);
             if let Name::New(text) = name {

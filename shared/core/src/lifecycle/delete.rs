@@ -31,7 +31,8 @@ impl RecordedResource {
 impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
-        let (id, Some(state)) = (step.logical_id.as_str(), &step.before) else {
+        let id = step.logical_id.as_str();
+        let Some(state) = &step.before else {
             return Ok(StepEnd::Unchanged);
         };
         finish!(self.recover_calls(id, true).await?);

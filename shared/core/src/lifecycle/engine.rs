@@ -227,8 +227,9 @@ impl<'h> Engine<'h> {
             if let Some(index) = &mut *self.index.borrow_mut() {
                 note(index, logical_id, state);
             }
-            if let (Change::Put { .. }, true, Some(usable)) =
-                (change, state.is_unfinished(), &*self.usable.borrow())
+            if matches!(change, Change::Put { .. })
+                && state.is_unfinished()
+                && let Some(usable) = &*self.usable.borrow()
             {
                 // Nobody listens between two schedules.
                 let _ = usable.unbounded_send(logical_id.to_owned());

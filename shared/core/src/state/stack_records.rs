@@ -120,7 +120,9 @@ impl StackRecords {
     /// ones.
     pub fn sync(&mut self) {
         for path in paths(&self.record) {
-            if let (false, Some(state)) = (self.nested.contains_key(&path), self.record.resource(&path)) {
+            if !self.nested.contains_key(&path)
+                && let Some(state) = self.record.resource(&path)
+            {
                 let made = new_record(&self.root, &path, state.physical_id());
                 self.nested.insert(path, made);
             }

@@ -211,7 +211,8 @@ impl UnplannedStack {
     ) -> BTreeSet<String> {
         let mut ids = self.record.retired().remove(name).unwrap_or_default();
         ids.extend(all.found_in(value).map(str::to_owned));
-        let (outputs, Some(deployed)) = (record.outputs(), self.deployed.templates.get(path)) else {
+        let outputs = record.outputs();
+        let Some(deployed) = self.deployed.templates.get(path) else {
             return ids;
         };
         // A record says neither which output was exported, nor which conditions held.

@@ -270,7 +270,7 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
     let version = |name: Value| json!({"Type": "AWS::Lambda::Version", "Properties": {"FunctionName": name}});
     let deployment = json!({"Type": "AWS::ApiGateway::Deployment", "Properties": {"RestApiId": "api"}});
     // The version has captured `captured`, if its state says that. The function has `deployed` by now.
-    let edit = |captured: Option<&str>, deployed: &str, (id, wanted): (&str, Value), moves: Value| {
+    let edit = |captured: Option<&str>, deployed: &str, id: &str, wanted: Value, moves: Value| {
         let states = json!({"Fn": function(deployed, "a"), "V1": version(json!("fn")), "D1": deployment});
         let mut stack =
             stack("Api", &states, &json!({id: wanted, "V2": version(json!({"Ref": id})), "D2": deployment}));
@@ -283,20 +283,20 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
         outcome(&mut [stack], moves)
     };
     for captured in [Some("1"), None] {
-        assert_eq!(edit(captured, "1", ("Fn", function("2", "a")), json!("auto")), "");
+        assert_eq!(edit(captured, "1", "Fn", function("2", "a"), json!("auto")), "");
         // A run has changed the function, and has ended before it made the version.
-        assert_eq!(edit(captured, "2", ("Fn", function("2", "a")), json!("auto")), "");
+        assert_eq!(edit(captured, "2", "Fn", function("2", "a"), json!("auto")), "");
         for moves in [json!("auto"), json!({"resources": {"Api.Fn": "Api.Work"}})] {
             assert_eq!(
-                edit(captured, "1", ("Work", function("1", "b")), moves),
+                edit(captured, "1", "Work", function("1", "b"), moves),
                 "Api.Fn Api.Work; Api.V1 Api.V2"
             );
         }
     }
-    assert_eq!(edit(Some("1"), "2", ("Work", function("2", "a")), json!("auto")), "Api.Fn Api.Work");
+    assert_eq!(edit(Some("1"), "2", "Work", function("2", "a"), json!("auto")), "Api.Fn Api.Work");
     let listed = json!({"resources": {"Api.Fn": "Api.Work", "Api.V1": "Api.V2", "Api.D1": "Api.D2"}});
     assert!(
-        edit(Some("1"), "1", ("Work", function("2", "a")), listed)
+        edit(Some("1"), "1", "Work", function("2", "a"), listed)
             .starts_with("Api.Fn Api.Work; these listed moves are not made")
     );
 }

@@ -77,7 +77,8 @@ impl Mover {
         let mut unmade = UnmadeEntries::default();
         let mut errors = Vec::new();
         let mut listed: BTreeMap<(&RecordKey, Reason), Vec<String>> = BTreeMap::new();
-        let (mut concerned, Some(first)) = (Vec::new(), self.stacks.first()) else { return Ok(unmade) };
+        let mut concerned = Vec::new();
+        let Some(first) = self.stacks.first() else { return Ok(unmade) };
         for (mapping, region) in &self.mappings {
             for given in &mapping.own {
                 let entry = Entry { from: given.from.clone(), to: self.destination(mapping, region, given) };
