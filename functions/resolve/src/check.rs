@@ -64,7 +64,8 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
 async fn is_busy(invocation: &Invocation, keys: &[RecordKey]) -> Result<bool> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
-    let [line, journals] = [Position::folder(&settings.prefix), RecordKey::journals(&settings.prefix)];
+    let line = Position::folder(&settings.prefix);
+    let journals = RecordKey::journals(&settings.prefix);
     // Each lock is looked for by itself, because a listing of all stacks grows with the account.
     let places: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
     let locks = each(&places, |place| store.is_listed(&settings.state_bucket, place));
