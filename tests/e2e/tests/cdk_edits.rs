@@ -161,7 +161,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     let live = |stack: &str| ["Name", "Live", "Version", "Id"].map(|name| output(&world, stack, name));
     let before = live("First");
     let arn = world.physical_id("RenamedReader", "Value93F46A83");
-    let check = |step: u32, (old, new): (&str, &str), file: &str| {
+    let check = |step: u32, old: &str, new: &str, file: &str| {
         assert_eq!(
             (live(new), world.physical_id("RenamedReader", "Value93F46A83")),
             (before.clone(), arn.clone())
@@ -193,7 +193,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
         .shows("is retired, and stays for RenamedReader");
     run(world.aws.api(), &["destroy", "Second", "--yes"]).refuses("RenamedReader");
     cdkdctl(&world, &format!("deploy renamed-stack/2 --moves {file} --refuse-data-loss")).shows("deployed");
-    check(2, ("First", "Second"), &file);
+    check(2, "First", "Second", &file);
 
     // One entry renames the whole stack. The run is stopped when the resources have arrived.
     resources["Second"] = json!("Third");
@@ -217,7 +217,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     assert!(live("Second") == before && world.aws.record("Third").unwrap().is_none());
     stopped_rename();
     cdkdctl(&world, &format!("deploy renamed-stack/3 --moves {file} --wait-in-line 120")).shows("deployed");
-    check(3, ("Second", "Third"), &file);
+    check(3, "Second", "Third", &file);
     world.destroy_all(&["Third", "RenamedReader"]);
     assert!(world.aws.api().table(&before[0]).unwrap().is_none());
 }
