@@ -274,7 +274,7 @@ steps:
     Assign: {item: $input}
   - Publish staged proxy stack: CloudFormation gets the new exports now, because the clean-up may not take place
     call: provision publishProxy
-    Output: "$merge([$answered($item), {'isProxyPublished': true}])"
+    Output: "$merge([$withResponse($item), {'isProxyPublished': true}])"
     Next: May it be cleaned up?
   - Wait for consumers: {like: Wait for its turn}
   - Are its consumers cleaned up?: Otherwise they may still use what it would delete

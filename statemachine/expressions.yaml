@@ -3,7 +3,7 @@
 
 # ---- What a state works with
 
-# What the function that the state calls has answered.
+# The response of the function that the state calls.
 response: $states.result.Payload
 # What the state before gave as its output.
 input: $states.input
@@ -52,8 +52,8 @@ lockedStacksOfLevels: ( $updated($response.stacks) [$map($stacksOfLevels, $updat
 stacksAfterPublishing: "( $updated($response.stacks.{'ref': $}) [$map($stacks, $update)] )"
 # At the end of a Map: the stacks, with the documents that its steps have written about them.
 stacksAfterMap: "( $updated($states.result.{'ref': ref}) [$map($stacks, $update)] )"
-# In a Map: a stack, as the function that was called for it has answered it.
-answered($stack): "$merge([$stack, {'ref': $response.stack}])"
+# In a Map: a stack, with its `ref` replaced by the one in the response of the function.
+withResponse($stack): "$merge([$stack, {'ref': $response.stack}])"
 
 # Whether it is worth a step to look for changes before the stacks are locked. A new asset nearly always is one.
 mayAllBeUnchanged: ($count($stacks) > 1 or $isLarge) and $published = 0 and $count($cloudFormationStacks) = 0

@@ -30,7 +30,7 @@ defaults:
   # the stack with the digests of the documents that it has written.
   Task of a stack:
     payload: {run: $run, stack: $item.ref}
-    Assign: {item: $answered($item)}
+    Assign: {item: $withResponse($item)}
     on error: {Assign: {failure: $states.errorOutput}}
   # The Choice that `until` adds looks at the response.
   until:
@@ -72,7 +72,7 @@ states:
     call: provision recover
     payload: {run: $run, stack: $input.ref}
     until: Recovered?
-    Assign: {item: $answered($input)}
+    Assign: {item: $withResponse($input)}
     Output: "$merge([$response, {'ref': $response.stack}])"    # for the next call
   - Stack recovered: Nothing of an earlier run is under way any more
     end: {ref: $item.ref}

@@ -505,7 +505,7 @@ mod tests {
     fn mistakes_are_named() {
         let shared = Shared::new(
             "defaults: {Pass: {Next: below}}",
-            "answer: $states.result.Payload\ntwice($n): $n + $n",
+            "response: $states.result.Payload\ntwice($n): $n + $n",
         )
         .unwrap();
         for (steps, message) in [
@@ -516,8 +516,8 @@ mod tests {
             ("[{A: a, end: $anser}]", "`A`: `$anser` is neither a variable nor an expression"),
             ("[{A: a, end: $twice}]", "`A`: `$twice` needs its `($n)`"),
             (
-                "[{A: a, end: {stacks: [$answer]}}]",
-                "`A`: [\"$answer\"] is a list of expressions; for an expression, put quotes around it",
+                "[{A: a, end: {stacks: [$response]}}]",
+                "`A`: [\"$response\"] is a list of expressions; for an expression, put quotes around it",
             ),
             ("[{A: a, cal: resolve}]", "`A`: `cal` is no field of a step"),
             ("[A]", "`A`: shared.yaml has no state `A`"),

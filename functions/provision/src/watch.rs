@@ -35,7 +35,7 @@ impl<'s> Watch<'s> {
         }
         self.next_look.set(now + PAUSE);
         match Box::pin(self.look(triggers)).await {
-            Ok(trouble) => trouble.map_or(Ok(()), |trouble| Err(trouble.during_deploy())),
+            Ok(problem) => problem.map_or(Ok(()), |problem| Err(problem.during_deploy())),
             Err(error) => {
                 tracing::warn!(error = error.message(), "the alarms could not be read");
                 Ok(())
@@ -47,6 +47,6 @@ impl<'s> Watch<'s> {
         let Session { invocation, run, .. } = self.session;
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
         let Some(since) = prepared.watched_since else { return Ok(None) };
-        alarms::trouble(invocation, triggers, Some(since)).await
+        alarms::first_problem(invocation, triggers, Some(since)).await
     }
 }

@@ -58,9 +58,9 @@ pub(crate) async fn add(
                 let app = record.deploy().and_then(|deploy| deploy.app).map(|app| app.name);
                 let is_pruned =
                     input.prune && app == input.app_name && !mapping.concerns(&key.stack, &record);
-                let fate = if is_pruned { "destroyed" } else { "removed" };
+                let outcome = if is_pruned { "destroyed" } else { "removed" };
                 selection.notices.push(format!(
-                    "stack `{}` is included: the app no longer has it, and it is {fate} once its resources have moved",
+                    "stack `{}` is included: the app no longer has it, and it is {outcome} once its resources have moved",
                     key.stack
                 ));
                 for (new, _) in here().filter(|(selected, own)| {

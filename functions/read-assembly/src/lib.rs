@@ -129,7 +129,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             if release == PREVIOUS {
                 given["stacks"] = found.names.clone().into();
             }
-            given["rollbackTo"] = found.moment.name().into();
+            given["rollbackTo"] = found.point.name().into();
             rollback = Some(found);
         }
     }
@@ -333,7 +333,7 @@ async fn task(
         options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
         guards: Guards { triggers, ..Guards::of_input(input) },
         requests: ResourceRequests::of(input),
-        occasion: match input.source {
+        kind: match input.source {
             AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
             AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
             AssemblySource::CloudFormation => RunKind::Adopt,

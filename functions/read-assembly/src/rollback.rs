@@ -19,7 +19,7 @@ use cdkd_core::run::documents::release::Release;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::repeat::named_revision;
 use cdkd_core::run::planning::rollback::resources::{Given, restorations};
-use cdkd_core::run::planning::rollback::selection::{Aim, cannot_go_back, check_named};
+use cdkd_core::run::planning::rollback::selection::{RollbackScope, cannot_go_back, check_named};
 use cdkd_core::run::planning::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::planning::rollback::{PREVIOUS, Returning};
 use cdkd_core::run::steps::watch::RollbackReport;
@@ -33,10 +33,10 @@ use crate::{IN_FLIGHT, write_assembly};
 
 /// What a rollback needs besides its assembly.
 pub(crate) struct Rollback {
-    pub moment: RollbackPoint,
+    pub point: RollbackPoint,
     /// The names of the stacks that runs have changed since.
     pub names: Vec<String>,
-    /// The stacks that did not exist at that moment.
+    /// The stacks that did not exist at that rollback point.
     newer: Vec<(RecordKey, Record)>,
     restorations: BTreeMap<RecordKey, Restoration>,
     order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
@@ -87,30 +87,30 @@ pub(crate) async fn read_stacks(
     let log = invocation.state.log().await?;
     let named = NamedStacks::of(input);
     check_named(&log, &named)?;
-    let (logged, found, moment) = Box::pin(target(invocation, &log, input, release)).await?;
+    let (logged, found, point) = Box::pin(target(invocation, &log, input, release)).await?;
     let is_last = release == PREVIOUS;
-    let aim = Aim {
+    let scope = RollbackScope {
         log: &log,
         run: logged,
         release: &found,
-        moment,
+        point,
         is_last,
         named,
         app: input.app_name.as_deref(),
     };
-    let (mut stacks, warnings) = Box::pin(select(invocation, &aim)).await?;
-    aim.check_app(&stacks)?;
+    let (mut stacks, warnings) = Box::pin(select(invocation, &scope)).await?;
+    scope.check_app(&stacks)?;
     let changed = stacks.keys().map(|key| key.stack.to_string()).collect();
-    Box::pin(add_partners(invocation, &mut stacks, &aim)).await?;
-    aim.check_has_release(&stacks)?;
+    Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
+    scope.check_has_release(&stacks)?;
     let adopted: Given =
         stacks.keys().map(|key| (key.clone(), input.existing.of([key.stack.as_str(); 3]))).collect();
-    let restorations = restorations(&stacks, &aim.moment, &log, &adopted)?;
+    let restorations = restorations(&stacks, &scope.point, &log, &adopted)?;
     Box::pin(check_owners(invocation, &stacks, &restorations)).await?;
 
-    let when = if aim.moment.is_before { "before" } else { "after" };
+    let when = if scope.point.is_before { "before" } else { "after" };
     let mut notices = vec![
-        format!("the stacks go back to how they were {when} the run `{}`", aim.moment.run),
+        format!("the stacks go back to how they were {when} the run `{}`", scope.point.run),
         "resources that have been deleted since are created anew: deleted data does not return".to_owned(),
     ];
     let mut descriptions = BTreeMap::new();
@@ -128,7 +128,7 @@ pub(crate) async fn read_stacks(
             ));
         }
         descriptions.insert(key.clone(), revision.description());
-        let mut member = member(&aim, &key, &record, revision);
+        let mut member = member(&scope, &key, &record, revision);
         let left =
             undone.into_iter().map(|(_, stored)| stored).find(|stored| stored.entry.revision.is_none());
         if let Some(left) = left
@@ -143,7 +143,7 @@ pub(crate) async fn read_stacks(
         write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &descriptions))
             .await?;
     let rollback = Rollback {
-        moment: aim.moment,
+        point: scope.point,
         names: changed,
         newer,
         restorations,
@@ -163,8 +163,8 @@ async fn target<'l>(
     release: &str,
 ) -> Result<(&'l LoggedRun, Release, RollbackPoint)> {
     if release != PREVIOUS {
-        let (run, moment) = log.find(release)?;
-        return Ok((run, invocation.state.release(run).await?, moment));
+        let (run, point) = log.find(release)?;
+        return Ok((run, invocation.state.release(run).await?, point));
     }
     let search = LastDeploy::of(input);
     let reads = search
@@ -173,24 +173,24 @@ async fn target<'l>(
         .map(|run| async move { Ok::<_, Error>((run, invocation.state.release(run).await?)) });
     let read = try_concurrently(IN_FLIGHT, reads).await?;
     let (run, found) = search.choose(log, &read)?;
-    Ok((run, found.clone(), run.moment(true)))
+    Ok((run, found.clone(), run.point(true)))
 }
 
 /// Returns the stacks that go back, and a warning for each of the release that does not.
 async fn select(
     invocation: &Invocation,
-    aim: &Aim<'_>,
+    scope: &RollbackScope<'_>,
 ) -> Result<(BTreeMap<RecordKey, Returning>, Vec<String>)> {
-    let joining = aim.creators().into_iter().map(|(key, run)| async move {
-        let has_joined = aim.has_joined(key, &invocation.state.release(run).await?);
+    let joining = scope.creators().into_iter().map(|(key, run)| async move {
+        let has_joined = scope.has_joined(key, &invocation.state.release(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
     });
     let joined = try_concurrently(IN_FLIGHT, joining).await?.into_iter().flatten().collect();
-    let reads = aim.candidates(&joined).into_iter().map(|(key, history)| async move {
-        Ok::<_, Error>((key, returning(invocation, aim, key, history).await?))
+    let reads = scope.candidates(&joined).into_iter().map(|(key, history)| async move {
+        Ok::<_, Error>((key, returning(invocation, scope, key, history).await?))
     });
     let mut stacks = BTreeMap::new();
-    let mut warnings = aim.unselected();
+    let mut warnings = scope.unselected();
     for (key, part) in try_concurrently(IN_FLIGHT, reads).await? {
         match part {
             Part::GoesBack(stack) => drop(stacks.insert(key.clone(), *stack)),
@@ -198,9 +198,9 @@ async fn select(
             Part::AsThen => {}
         }
     }
-    for key in aim.without_history() {
+    for key in scope.without_history() {
         if !invocation.state.records().knows(&key).await? {
-            warnings.push(aim.left_behind(&key, "it has been destroyed"));
+            warnings.push(scope.left_behind(&key, "it has been destroyed"));
         }
     }
     Ok((stacks, warnings))
@@ -217,15 +217,15 @@ enum Part {
 
 async fn returning(
     invocation: &Invocation,
-    aim: &Aim<'_>,
+    scope: &RollbackScope<'_>,
     key: &RecordKey,
     history: &History,
 ) -> Result<Part> {
     let revisions = invocation.state.revisions(key);
-    let keys = aim.undone(key, history)?;
+    let keys = scope.undone(key, history)?;
     let Some(first) = keys.first() else { return Ok(Part::AsThen) };
     let revision = async {
-        let Some(digest) = Aim::revision(key, first)? else { return Ok(None) };
+        let Some(digest) = RollbackScope::revision(key, first)? else { return Ok(None) };
         let lost = || cannot_go_back(key, first, "that revision is no longer kept");
         let revision = revisions.read_earlier(digest).await?.ok_or_else(lost)?;
         // A stack gets an empty revision while it is pruned.
@@ -243,7 +243,7 @@ async fn returning(
     let found = tree?.merged();
     let is_on_record = found.is_some();
     let record = found.unwrap_or_else(|| Record::new(key));
-    if let Some(warning) = aim.exclusion(key, &record, &undone) {
+    if let Some(warning) = scope.exclusion(key, &record, &undone) {
         return Ok(Part::Excluded(warning));
     }
     let revision = revision?;
@@ -262,9 +262,9 @@ async fn returning(
 async fn add_partners(
     invocation: &Invocation,
     stacks: &mut BTreeMap<RecordKey, Returning>,
-    aim: &Aim<'_>,
+    scope: &RollbackScope<'_>,
 ) -> Result<()> {
-    for key in aim.missing_partners(stacks) {
+    for key in scope.missing_partners(stacks) {
         let tree = invocation.state.records().tree(&key, &[]).await?;
         let revisions = invocation.state.revisions(&key);
         let Some(record) = tree.merged() else { continue };
@@ -297,7 +297,7 @@ async fn check_owners(
     owners::check_unowned(invocation, &wanted).await
 }
 
-fn member(aim: &Aim<'_>, key: &RecordKey, record: &Record, revision: Revision) -> Member {
+fn member(scope: &RollbackScope<'_>, key: &RecordKey, record: &Record, revision: Revision) -> Member {
     let mut member = Member {
         assets: revision.assets,
         expected_revision: Some(named_revision(Some(record))),
@@ -308,9 +308,9 @@ fn member(aim: &Aim<'_>, key: &RecordKey, record: &Record, revision: Revision) -
         member.app = revision.app;
     }
     // A revision does not say on which stacks it has depended, but the order of its run does.
-    if !aim.moment.is_before {
-        member.depends_on.extend(aim.release.needs_of(key));
-    } else if let Some(stack) = aim.release.stack(key) {
+    if !scope.point.is_before {
+        member.depends_on.extend(scope.release.needs_of(key));
+    } else if let Some(stack) = scope.release.stack(key) {
         member.depends_on.extend(stack.depended_on.iter().cloned());
     }
     member

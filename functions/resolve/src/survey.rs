@@ -76,7 +76,7 @@ impl<'v> Survey<'v> {
             }
         }
         if let Some(triggers) = &plan.guards.triggers {
-            survey.alarm = lasting(alarms::trouble(invocation, triggers, None).await)?.transpose();
+            survey.alarm = lasting(alarms::first_problem(invocation, triggers, None).await)?.transpose();
         }
         Ok(survey)
     }

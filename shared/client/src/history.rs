@@ -52,7 +52,7 @@ impl Client {
         let read: Vec<_> =
             stream::iter(search.candidates(&log)).map(read).buffered(READS).try_collect().await?;
         let (run, _) = search.choose(&log, &read)?;
-        Ok(run.moment(true).name())
+        Ok(run.point(true).name())
     }
 
     /// Returns the stacks that the input of a run has chosen. `release` names the run as `rollbackTo` does.
@@ -101,7 +101,7 @@ impl Client {
             let Some(body) = self.listed_object(storage, &place).await? else { return Ok(None) };
             let StoredEntry { entry, is_undone, .. } =
                 format::read(&body).map_err(|why| why.into_error(&format!("`{place}`"), "delete it"))?;
-            let (after, fate) = match next {
+            let (after, status) = match next {
                 Some(next) => (Some(next.before.clone()), EntryStatus::Earlier),
                 None => (
                     self.record(stack)
@@ -116,8 +116,8 @@ impl Client {
             let is_published = after.clone().filter(|before| *before != Before::New)
                 == entry.revision.clone().map(Before::Revision)
                 || after == Some(Before::Other);
-            let fate = if is_published && !is_undone { fate } else { EntryStatus::Unpublished };
-            Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate }))
+            let status = if is_published && !is_undone { status } else { EntryStatus::Unpublished };
+            Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
         };
         let items: Vec<_> = stream::iter(found).take(most).map(read).buffered(READS).try_collect().await?;
         let mut items: Vec<HistoryItem> = items.into_iter().flatten().collect();

@@ -72,10 +72,7 @@ fn p1_a_call_whose_answer_is_lost_is_repeated_under_its_token() {
     let create = |stack: &str| Rule::on("cloudcontrol", "CreateResource").body(stack).nth(1);
     for (stack, rule) in [
         ("CreateNotSent", create("CreateNotSent").drop_before()),
-        (
-            "CreateInTrouble",
-            create("CreateInTrouble").answer_after(500, "ServiceInternalErrorException", "no"),
-        ),
+        ("CreateInOutage", create("CreateInOutage").answer_after(500, "ServiceInternalErrorException", "no")),
         ("CreateLost", create("CreateLost").drop_after()),
     ] {
         let rule = world.rule(rule);
@@ -562,11 +559,11 @@ fn l2_a_412_of_the_record_is_a_conflict_and_nothing_is_lost() {
 }
 
 #[test]
-fn f6_s3_in_trouble_for_a_moment_is_waited_out() {
+fn f6_a_short_outage_of_s3_is_waited_out() {
     let world = world();
-    let slow = world.rule(Rule::on("s3", "*").resource("*InTrouble*").nth(3).times(2).slow_down());
-    let broken = world.rule(Rule::on("s3", "*").resource("*InTrouble*").nth(8).times(2).internal_error());
-    one_queue(&world, "InTrouble");
+    let slow = world.rule(Rule::on("s3", "*").resource("*InOutage*").nth(3).times(2).slow_down());
+    let broken = world.rule(Rule::on("s3", "*").resource("*InOutage*").nth(8).times(2).internal_error());
+    one_queue(&world, "InOutage");
     assert_eq!((slow.fired(), broken.fired()), (2, 2));
     drop((slow, broken));
 }

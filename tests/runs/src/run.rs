@@ -114,7 +114,7 @@ impl Intent {
     }
 
     /// Whether cdkd has started it, after an expiry.
-    pub const fn is_unattended(&self) -> bool {
+    pub const fn is_scheduled(&self) -> bool {
         self.name.is_some()
     }
 

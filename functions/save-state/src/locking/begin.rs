@@ -140,9 +140,9 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
             let line = Line::read(invocation, Position { started, execution: execution.clone() });
             let run = Run::new(execution, name, RunOperation::Destroy);
-            let (laid_out, line) =
+            let (written, line) =
                 futures::join!(Box::pin(write_run_documents(invocation, &run, input)), line);
-            let (run, config) = laid_out?;
+            let (run, config) = written?;
             let line = line?;
             let stacks = config.stacks();
             let begun =

@@ -43,8 +43,8 @@ pub(crate) async fn watch(
     let until = until.unwrap_or(now + i64::from(triggers.monitoring_time_minutes) * 60_000);
     let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
     if alarm.is_none() {
-        let trouble = alarms::trouble(invocation, &triggers, prepared.watched_since).await?;
-        alarm = trouble.map(|trouble| trouble.during_deploy());
+        let problem = alarms::first_problem(invocation, &triggers, prepared.watched_since).await?;
+        alarm = problem.map(|problem| problem.during_deploy());
     }
     let Some(alarm) = alarm else {
         return Ok(Watched { until, wait: pause(now, until), error: None, undo: false });

@@ -15,7 +15,7 @@ use crate::{Invocation, clients};
 const AT_ONCE: usize = 3;
 
 /// Returns the first alarm that is missing or in the state `ALARM`, or has been so after the time `since`.
-pub async fn trouble(
+pub async fn first_problem(
     invocation: &Invocation,
     triggers: &RollbackTriggers,
     since: Option<i64>,

@@ -120,11 +120,11 @@ pub(crate) mod tests {
     async fn throttled_and_unanswered_calls_are_sent_again_and_refused_ones_are_not() {
         let region = "us-west-2".parse().unwrap();
         let throttled = Some((400, r#"{"__type": "ThrottlingException", "message": "Rate exceeded"}"#));
-        let trouble = Some((503, ""));
+        let unavailable = Some((503, ""));
         let missing = Some((400, r#"{"__type": "ParameterNotFound"}"#));
         let found = Some((200, r#"{"Parameter": {"Name": "p", "Type": "String", "Value": "v"}}"#));
         let table = [
-            (vec![throttled, trouble, None, throttled, None, found], 6, ""),
+            (vec![throttled, unavailable, None, throttled, None, found], 6, ""),
             (vec![throttled; 7], 6, "ThrottlingException"),
             (vec![None; 7], 6, "Connection"),
             (vec![missing, found], 1, "ParameterNotFound"),

@@ -1,4 +1,4 @@
-//! Keeps the lists of a large run out of its payloads. See [`cdkd_core::run::queue::roster`].
+//! Keeps the lists of a large run out of its payloads. See [`cdkd_core::run::queue::waves`].
 
 use cdkd_core::Result;
 use cdkd_core::digest::Digest;
@@ -27,19 +27,19 @@ pub async fn with_wave_queue(
         Some(run) => read(&invocation, run).await?,
         None => None,
     };
-    if let Some(roster) = &found {
-        roster.complete(&mut payload);
+    if let Some(queue) = &found {
+        queue.complete(&mut payload);
     }
     let mut response = handler(payload, invocation.clone()).await?;
     let Some(run) = Run::deserialize(&response["run"]).ok().or(given) else { return Ok(response) };
-    let roster = match &found {
+    let queue = match &found {
         Some(found) => Some(found.clone()),
         None => WaveQueue::of_response(&run.execution, &response, invocation.settings.stacks_per_wave)?,
     };
-    let Some(mut roster) = roster else { return Ok(response) };
-    roster.absorb(&mut response)?;
-    if found.as_ref() != Some(&roster) {
-        response["run"] = json!(write(&invocation, run, &roster).await?);
+    let Some(mut queue) = queue else { return Ok(response) };
+    queue.absorb(&mut response)?;
+    if found.as_ref() != Some(&queue) {
+        response["run"] = json!(write(&invocation, run, &queue).await?);
     }
     Ok(response)
 }
@@ -61,19 +61,19 @@ struct WavePayload {
 /// Returns `{run, phase, items}` with the stacks of the next wave, or with `watch` if the alarms come first.
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
     let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
-    let mut roster: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
-    roster.note(results)?;
+    let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
+    queue.note(results)?;
     let per_wave = invocation.settings.stacks_per_wave;
     let (phase, mut items) =
-        if watch { (phase, roster.next_wave_of(phase, per_wave)) } else { roster.next_wave(phase, per_wave) };
+        if watch { (phase, queue.next_wave_of(phase, per_wave)) } else { queue.next_wave(phase, per_wave) };
     if watch && items.is_empty() {
-        let run = write(invocation, run, &roster).await?;
+        let run = write(invocation, run, &queue).await?;
         return Ok(json!({ "run": run, "phase": phase, "items": [], "watch": true }));
     }
     for item in &mut items {
         item.cleaned &= !holds_back;
     }
-    Ok(json!({ "run": write(invocation, run, &roster).await?, "phase": phase, "items": items }))
+    Ok(json!({ "run": write(invocation, run, &queue).await?, "phase": phase, "items": items }))
 }
 
 async fn read(invocation: &Invocation, run: &Run) -> Result<Option<WaveQueue>> {
@@ -83,8 +83,8 @@ async fn read(invocation: &Invocation, run: &Run) -> Result<Option<WaveQueue>> {
     invocation.runs.documents(run).read_by_digest().await.map(Some)
 }
 
-async fn write(invocation: &Invocation, run: Run, roster: &WaveQueue) -> Result<Run> {
-    let part = Digest::of(&roster.encode()).to_string();
-    let digest = invocation.runs.documents(&run).write_part(&part, roster).await?;
+async fn write(invocation: &Invocation, run: Run, queue: &WaveQueue) -> Result<Run> {
+    let part = Digest::of(&queue.encode()).to_string();
+    let digest = invocation.runs.documents(&run).write_part(&part, queue).await?;
     Ok(run.with_document(WaveQueue::NAME, digest))
 }

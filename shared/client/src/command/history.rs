@@ -67,16 +67,16 @@ impl History {
     }
 }
 
-fn as_json(HistoryItem { stack, key, entry, fate }: &HistoryItem) -> Value {
+fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {
     json!({
         "stack": stack.stack, "region": stack.region, "time": key.at / 1000, "run": key.run, "execution": entry.execution,
-        "action": key.occasion, "revision": entry.revision, "state": fate, "app": entry.app, "claims": entry.claims,
+        "action": key.occasion, "revision": entry.revision, "state": status, "app": entry.app, "claims": entry.claims,
         "changes": entry.changes, "moves": entry.moves,
     })
 }
 
-fn row(HistoryItem { stack, key, entry, fate }: &HistoryItem, is_verbose: bool) -> Vec<String> {
-    let fate = match fate {
+fn row(HistoryItem { stack, key, entry, fate: status }: &HistoryItem, is_verbose: bool) -> Vec<String> {
+    let status = match status {
         EntryStatus::Current => ", current",
         EntryStatus::Earlier => "",
         EntryStatus::Unpublished => ", not finished",
@@ -88,7 +88,7 @@ fn row(HistoryItem { stack, key, entry, fate }: &HistoryItem, is_verbose: bool) 
         stack.region.to_string(),
         one_line(&entry.claims.started_by).into(),
         one_line(&entry.claims.commit).chars().take(COMMIT).collect(),
-        format!("{}{fate}", key.occasion),
+        format!("{}{status}", key.occasion),
         changes(entry, if is_verbose { usize::MAX } else { NAMED }),
     ]
 }

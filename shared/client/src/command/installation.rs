@@ -349,11 +349,11 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
             terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
         }
     }
-    let troubles = findings.iter().filter(|finding| !finding.is_healthy).count();
-    if troubles == 0 {
+    let problems = findings.iter().filter(|finding| !finding.is_healthy).count();
+    if problems == 0 {
         return Ok(());
     }
-    let message = format!("{troubles} of {} checks found a problem", findings.len());
+    let message = format!("{problems} of {} checks found a problem", findings.len());
     Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
 }
 

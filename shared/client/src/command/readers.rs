@@ -36,7 +36,7 @@ pub struct OutputRead {
 
 impl OutputRead {
     /// Says what is wrong with the value that the reader has, if anything is.
-    pub const fn trouble(&self) -> Option<&'static str> {
+    pub const fn problem(&self) -> Option<&'static str> {
         if self.missing {
             Some("which is gone")
         } else if self.stale {
@@ -76,7 +76,7 @@ impl OutputReads {
     /// Returns the reads of a stack and of its nested stacks whose values are old or gone.
     pub fn outdated_in(&self, root: &RecordKey) -> Vec<&OutputRead> {
         let own = self.all().filter(|(reader, _)| lock_of(reader) == *root);
-        own.map(|(_, read)| read).filter(|read| read.trouble().is_some()).collect()
+        own.map(|(_, read)| read).filter(|read| read.problem().is_some()).collect()
     }
 
     fn all(&self) -> impl Iterator<Item = (&RecordKey, &OutputRead)> {

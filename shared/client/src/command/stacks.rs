@@ -97,8 +97,8 @@ pub async fn status(output: &Output, terminal: &Terminal) -> Result<()> {
         if stack.state != StackState::Locked {
             for read in reads.outdated_in(&stack.key) {
                 let value = format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
-                let trouble = read.trouble().unwrap_or_default();
-                terminal.print(&one_line(&format!("{} reads {value}, {trouble}", stack.key)));
+                let problem = read.problem().unwrap_or_default();
+                terminal.print(&one_line(&format!("{} reads {value}, {problem}", stack.key)));
             }
         }
         for export in graph.retired(&stack.key) {
@@ -186,8 +186,8 @@ impl OfStack {
                 if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
             let value =
                 in_words(&read.output).unwrap_or_else(|| format!("the output `{}`{source}", read.output));
-            let trouble = read.trouble().map(|trouble| format!(", {trouble}")).unwrap_or_default();
-            terminal.print(&one_line(&format!("{reader} reads {value}{trouble}")));
+            let problem = read.problem().map(|problem| format!(", {problem}")).unwrap_or_default();
+            terminal.print(&one_line(&format!("{reader} reads {value}{problem}")));
         }
         Ok(())
     }

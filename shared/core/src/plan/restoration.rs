@@ -57,7 +57,8 @@ pub fn release_of(record: &Record) -> Option<ReleasedResources> {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Restoration {
-    pub moment: RollbackPoint,
+    #[serde(rename = "moment")]
+    pub point: RollbackPoint,
     pub resources: ReleasedResources,
     /// By id, the resources of the release that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]

@@ -27,7 +27,7 @@ pub struct RollbackPoint {
 }
 
 impl RollbackPoint {
-    /// Returns the value of `rollbackTo` that names this moment whatever is deployed later.
+    /// Returns the value of `rollbackTo` that names this rollback point whatever is deployed later.
     pub fn name(&self) -> String {
         format!("{}{}", self.run, if self.is_before { BEFORE } else { "" })
     }
@@ -47,7 +47,7 @@ pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
 pub struct ReleaseKey {
     /// When the run has locked its stacks, in milliseconds since 1970.
     pub at: i64,
-    pub occasion: RunKind,
+    pub kind: RunKind,
     /// See [`owner_of`].
     pub owner: String,
     pub run: String,
@@ -56,16 +56,16 @@ pub struct ReleaseKey {
 impl ReleaseKey {
     /// Returns the key in the state bucket.
     pub fn place(&self, prefix: &str) -> String {
-        let Self { at, occasion, owner, run } = self;
-        format!("{}{at:013}~{occasion}~{owner}~{run}.json", folder(prefix))
+        let Self { at, kind, owner, run } = self;
+        format!("{}{at:013}~{kind}~{owner}~{run}.json", folder(prefix))
     }
 
     fn parse(place: &str, prefix: &str) -> Option<Self> {
         let name = place.strip_prefix(&folder(prefix))?.strip_suffix(".json")?;
-        let [at, occasion, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
+        let [at, kind, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
         Some(Self {
             at: at.parse().ok()?,
-            occasion: occasion.parse().ok()?,
+            kind: kind.parse().ok()?,
             owner: owner.to_owned(),
             run: run.to_owned(),
         })
@@ -87,7 +87,7 @@ pub fn listed_folder(prefix: &str) -> String {
 pub struct LoggedRun {
     pub name: String,
     pub at: i64,
-    pub occasion: RunKind,
+    pub kind: RunKind,
     /// See [`owner_of`]. A run that is only in the histories has none.
     pub owner: Option<String>,
     /// The key of its release, or else that of one of its entries.
@@ -99,10 +99,10 @@ pub struct LoggedRun {
 impl LoggedRun {
     /// Whether somebody may want to undo the run. Rollbacks do not count, so one that is repeated changes nothing.
     pub const fn is_deploy(&self) -> bool {
-        self.occasion.is_deploy()
+        self.kind.is_deploy()
     }
 
-    pub fn moment(&self, is_before: bool) -> RollbackPoint {
+    pub fn point(&self, is_before: bool) -> RollbackPoint {
         RollbackPoint { run: self.name.clone(), at: self.at, is_before }
     }
 }
@@ -120,13 +120,13 @@ impl Log {
         let histories = history::of_listing(places.clone(), prefix);
         let mut runs = BTreeMap::new();
         for place in places {
-            let Some(ReleaseKey { at, occasion, owner, run }) = ReleaseKey::parse(place, prefix) else {
+            let Some(ReleaseKey { at, kind, owner, run }) = ReleaseKey::parse(place, prefix) else {
                 continue;
             };
             let logged = LoggedRun {
                 name: run.clone(),
                 at,
-                occasion,
+                kind,
                 owner: Some(owner),
                 place: place.to_owned(),
                 changed: BTreeSet::new(),
@@ -138,7 +138,7 @@ impl Log {
                 let of_entry = || LoggedRun {
                     name: entry.run.clone(),
                     at: entry.at,
-                    occasion: entry.occasion,
+                    kind: entry.occasion,
                     owner: None,
                     place: entry.place(stack, prefix),
                     changed: BTreeSet::new(),

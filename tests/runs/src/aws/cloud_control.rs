@@ -67,7 +67,7 @@ pub fn answer(
     let (operation, name, document) = match action {
         "GetResource" => {
             if let Some(failing) =
-                account.faults.borrow_mut().failing.take_if(|failing| failing.moment == FaultTiming::Early)
+                account.faults.borrow_mut().failing.take_if(|failing| failing.timing == FaultTiming::Early)
             {
                 return Err(failure(400, failing.code(false), "a fault of the history"));
             }

@@ -74,7 +74,7 @@ pub enum FaultTiming {
 /// How the handler of a request is to fail.
 #[derive(Clone, Copy, Debug)]
 pub struct Failing {
-    pub moment: FaultTiming,
+    pub timing: FaultTiming,
     error: HandlerError,
 }
 
@@ -154,13 +154,13 @@ pub async fn serve<T>(
         Mishap::Throttled => return Err(failure(400, "ThrottlingException", "Rate exceeded")),
         _ => {}
     }
-    let moment = match mishap {
+    let timing = match mishap {
         Mishap::FailsEarly => Some(FaultTiming::Early),
         Mishap::FailsMidway => Some(FaultTiming::Midway),
         Mishap::FailsLate => Some(FaultTiming::Late),
         _ => None,
     };
-    account.faults.borrow_mut().failing = moment.map(|moment| Failing { moment, error: code });
+    account.faults.borrow_mut().failing = timing.map(|timing| Failing { timing, error: code });
     let done = effect();
     if account.faults.borrow_mut().failing.take().is_some() {
         return Err(unavailable());

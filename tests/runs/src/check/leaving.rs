@@ -53,7 +53,7 @@ impl Scene<'_> {
         }
         let detail = || format!("{dependent} needs {stack}");
         if !run.intent.removes(dependent) {
-            let expires = run.intent.is_unattended() && run.intent.command == Command::Destroy;
+            let expires = run.intent.is_scheduled() && run.intent.command == Command::Destroy;
             return ensure(
                 !expires,
                 (Invariant::NothingHeldGoes, "a stack expires that another needs"),

@@ -1,5 +1,5 @@
 //! Checks what a stack gets for reading outputs with `Fn::GetStackOutput`. A read refuses nothing that somebody has asked for. But
-//! the readers in a run get their new values before an old resource is deleted, and what nobody attends deletes nothing under a reader.
+//! the readers in a run get their new values before an old resource is deleted, and a scheduled run deletes nothing under a reader.
 
 use std::collections::BTreeSet;
 
@@ -86,8 +86,8 @@ impl Scene<'_> {
                     .flatten()
                     .any(|earlier| self.reads_from(reader, *earlier, &BTreeSet::new()))
         };
-        if run.intent.is_unattended() {
-            let what = (Invariant::NothingHeldGoes, "a run that nobody attends deletes under a reader");
+        if run.intent.is_scheduled() {
+            let what = (Invariant::NothingHeldGoes, "a scheduled run deletes under a reader");
             return ensure(!reads(&STACKS.into()), what, detail);
         }
         let takes_part =

@@ -47,7 +47,7 @@ fn die_after_update(case: &mut Case, id: &str) {
 }
 
 /// Returns `replace`, the warning about the pin, or `nothing`.
-fn fate(case: &Case, id: &str) -> String {
+fn outcome(case: &Case, id: &str) -> String {
     let plan = case.plan().unwrap();
     match plan.applies.iter().find(|step| step.id == id) {
         Some(step) => step.operation.name().to_owned(),
@@ -68,9 +68,13 @@ fn p36_a_version_is_made_anew_unless_that_would_release_code() {
     ];
     for (id, wanted, expected) in table {
         let mut case = released(id, &wanted);
-        assert!(fate(&case, id).contains(expected), "{id} {wanted}: {}", fate(&case, id));
+        assert!(outcome(&case, id).contains(expected), "{id} {wanted}: {}", outcome(&case, id));
         die_after_update(&mut case, id);
-        assert!(fate(&case, id).contains(expected), "after a death: {id} {wanted}: {}", fate(&case, id));
+        assert!(
+            outcome(&case, id).contains(expected),
+            "after a death: {id} {wanted}: {}",
+            outcome(&case, id)
+        );
         assert_eq!(outdated(&case.record).count(), usize::from(expected != "nothing"));
     }
 }
@@ -79,11 +83,11 @@ fn p36_a_version_is_made_anew_unless_that_would_release_code() {
 fn p36_an_adopted_version_changes_only_with_its_function() {
     let table = [(OF_CDK, "replace"), (OF_SAM, "replace"), (HANDWRITTEN, "does not know")];
     for (id, expected) in table {
-        assert_eq!(fate(&adopted(id, &function("1", "old")), id), "nothing");
+        assert_eq!(outcome(&adopted(id, &function("1", "old")), id), "nothing");
         let mut case = adopted(id, &function("1", "new"));
-        assert!(fate(&case, id).contains(expected), "{id}: {}", fate(&case, id));
+        assert!(outcome(&case, id).contains(expected), "{id}: {}", outcome(&case, id));
         die_after_update(&mut case, id);
-        assert!(fate(&case, id).contains(expected), "after a death: {id}: {}", fate(&case, id));
+        assert!(outcome(&case, id).contains(expected), "after a death: {id}: {}", outcome(&case, id));
         assert!(!knows_sources(&case.record.resource(id).unwrap()));
     }
 }
@@ -97,16 +101,16 @@ fn p36_a_version_of_an_earlier_release_has_the_code_of_its_unchanged_function() 
         case.record.put_resource(HANDWRITTEN, state);
         case
     };
-    assert_eq!(fate(&of_earlier_release(&function("1", "old")), HANDWRITTEN), "nothing");
+    assert_eq!(outcome(&of_earlier_release(&function("1", "old")), HANDWRITTEN), "nothing");
     let mut case = of_earlier_release(&function("1", "new"));
-    assert_eq!(fate(&case, HANDWRITTEN), "replace");
+    assert_eq!(outcome(&case, HANDWRITTEN), "replace");
     die_after_update(&mut case, HANDWRITTEN);
-    assert_eq!(fate(&case, HANDWRITTEN), "replace");
+    assert_eq!(outcome(&case, HANDWRITTEN), "replace");
 
     // The earlier release has changed the function, and has left the version as it was.
     let changed = resource_state(FUNCTION, "fn", function("2", "old"), &json!({}));
     let case = of_earlier_release(&function("2", "old")).on_record("Fn", changed);
-    assert!(fate(&case, HANDWRITTEN).contains("does not know"));
+    assert!(outcome(&case, HANDWRITTEN).contains("does not know"));
 }
 
 #[test]
@@ -114,13 +118,13 @@ fn p36_one_of_several_versions_is_pinned_unless_its_id_has_a_hash() {
     for (id, expected) in [(HANDWRITTEN, "several"), (OF_SAM, "replace")] {
         let mut case = released(id, &function("1", "new"));
         case.template["Resources"]["Next"] = version();
-        assert!(fate(&case, id).contains(expected), "{id}: {}", fate(&case, id));
+        assert!(outcome(&case, id).contains(expected), "{id}: {}", outcome(&case, id));
     }
     let mut case = released(HANDWRITTEN, &function("1", "new"));
     case.template["Resources"]["Other"] = json!({"Type": FUNCTION, "Properties": function("1", "old")});
     case.template["Resources"]["Next"] =
         json!({"Type": VERSION, "Properties": {"FunctionName": {"Ref": "Other"}}});
-    assert_eq!(fate(&case, HANDWRITTEN), "replace", "the version of another function does not count");
+    assert_eq!(outcome(&case, HANDWRITTEN), "replace", "the version of another function does not count");
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn p33_a_version_follows_its_function_while_it_changes_stacks() {
     };
     let case = released(HANDWRITTEN, &function("1", "new"));
     let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&place("Former"), &place("Web"));
-    assert_eq!(fate(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN), "replace");
+    assert_eq!(outcome(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN), "replace");
 }
 
 #[test]
@@ -148,9 +152,9 @@ fn p36_a_handwritten_deployment_follows_its_api() {
     let mut case = Case::new(template)
         .on_record("Api", resource_state("AWS::ApiGateway::RestApi", "a", api("old"), &json!({})))
         .on_record("Live", state);
-    assert_eq!(fate(&case, "Live"), "replace");
+    assert_eq!(outcome(&case, "Live"), "replace");
     case.template["Resources"]["Beta"] = deployment;
-    assert!(fate(&case, "Live").contains("several"));
+    assert!(outcome(&case, "Live").contains("several"));
 }
 
 #[test]

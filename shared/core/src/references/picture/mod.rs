@@ -317,7 +317,7 @@ impl Read {
     }
 
     /// Returns a short text that says what is wrong with the reference, if anything is.
-    fn trouble(&self) -> Option<&'static str> {
+    fn problem(&self) -> Option<&'static str> {
         if self.missing {
             Some("missing")
         } else if self.stale {
@@ -367,7 +367,7 @@ impl Vertex {
 /// A line of the drawing. It stands for everything that a stack reads from another one in the same way.
 struct Line<'p> {
     kind: Kind,
-    trouble: Option<&'static str>,
+    problem: Option<&'static str>,
     names: Vec<&'p str>,
 }
 
@@ -393,9 +393,9 @@ impl<'p> Drawing<'p> {
             let from = positions.get(&Vertex::of(&stack.key)).copied().unwrap_or_default();
             for read in &stack.reads {
                 let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
-                let trouble = read.trouble();
-                let new = Line { kind: read.kind, trouble, names: Vec::new() };
-                lines.entry((from, to, read.kind, trouble)).or_insert(new).names.push(&read.name);
+                let problem = read.problem();
+                let new = Line { kind: read.kind, problem, names: Vec::new() };
+                lines.entry((from, to, read.kind, problem)).or_insert(new).names.push(&read.name);
             }
         }
         Self { places: places.into_iter().collect(), lines }

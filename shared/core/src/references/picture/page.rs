@@ -33,8 +33,8 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
     let reads = |kind: Kind| {
         picture.stacks.iter().flat_map(|stack| &stack.reads).filter(|read| read.kind == kind).count()
     };
-    let trouble = |word: &str| {
-        let lines = drawing.lines.values().filter(|line| line.trouble == Some(word));
+    let problem = |word: &str| {
+        let lines = drawing.lines.values().filter(|line| line.problem == Some(word));
         lines.map(|line| line.names.len()).sum::<usize>()
     };
     let mut text = format!(
@@ -44,7 +44,7 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
         several(reads(Kind::Weak) + reads(Kind::Foreign), "weak read")
     );
     for (word, said) in [("old value", "held in an old value"), ("missing", "missing")] {
-        let count = trouble(word);
+        let count = problem(word);
         if count > 0 {
             let _ = write!(text, " {count} {said}.");
         }
@@ -139,8 +139,8 @@ fn names(line: &Line<'_>) -> Vec<String> {
 
 /// Returns a label that fits between two columns. The table has all names.
 fn short_label(line: &Line<'_>) -> String {
-    let text = match (line.trouble, names(line).as_slice()) {
-        (Some(trouble), _) => trouble.to_owned(),
+    let text = match (line.problem, names(line).as_slice()) {
+        (Some(problem), _) => problem.to_owned(),
         (None, [name]) => name.trim_start_matches("the ").to_owned(),
         (None, names) => several(names.len(), "value"),
     };
@@ -162,7 +162,7 @@ fn class(line: &Line<'_>) -> String {
         Kind::Weak => "weak",
         Kind::Foreign => "foreign",
     };
-    format!("{kind}{}", if line.trouble.is_some() { " trouble" } else { "" })
+    format!("{kind}{}", if line.problem.is_some() { " problem" } else { "" })
 }
 
 fn rows(drawing: &Drawing<'_>) -> String {
@@ -177,7 +177,7 @@ fn rows(drawing: &Drawing<'_>) -> String {
             Kind::Weak => "output",
             Kind::Foreign => "import of CloudFormation",
         };
-        let trouble = line.trouble.map(|trouble| format!("<span class=\"old\">{trouble}</span>"));
+        let problem = line.problem.map(|problem| format!("<span class=\"old\">{problem}</span>"));
         let _ = writeln!(
             out,
             "<tr data-from=\"{from}\" data-to=\"{to}\"><td>{}</td><td>{}</td><td>{}</td><td>{how}</td><td>{}</td></tr>",
@@ -189,7 +189,7 @@ fn rows(drawing: &Drawing<'_>) -> String {
                 .collect::<Vec<_>>()
                 .concat(),
             name(*to),
-            trouble.unwrap_or_default(),
+            problem.unwrap_or_default(),
         );
     }
     out

@@ -27,7 +27,7 @@ pub(super) fn dot(picture: &Picture) -> String {
             Kind::Weak => "dashed",
             Kind::Foreign => "dotted",
         };
-        let color = if line.trouble.is_some() { ", color=orange" } else { "" };
+        let color = if line.problem.is_some() { ", color=orange" } else { "" };
         let _ = writeln!(out, "  n{from} -> n{to} [label={}, style={style}{color}];", quoted(&label(line)));
     }
     out.push_str("}\n");
@@ -79,8 +79,8 @@ fn label(line: &Line<'_>) -> String {
     if line.names.len() > MOST {
         let _ = write!(names, " and {} more", line.names.len() - MOST);
     }
-    match line.trouble {
-        Some(trouble) => format!("{names} ({trouble})"),
+    match line.problem {
+        Some(problem) => format!("{names} ({problem})"),
         None => names,
     }
 }
@@ -110,7 +110,7 @@ mod tests {
     fn many_names_are_abridged() {
         let names = ["A", "B", "C", "D", "E"];
         let line =
-            |count: usize, trouble| Line { kind: Kind::Strong, trouble, names: names[..count].to_vec() };
+            |count: usize, problem| Line { kind: Kind::Strong, problem, names: names[..count].to_vec() };
         assert_eq!(label(&line(1, None)), "A");
         assert_eq!(label(&line(3, Some("old value"))), "A, B, C (old value)");
         assert_eq!(label(&line(5, None)), "A, B, C and 2 more");

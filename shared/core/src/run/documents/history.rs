@@ -114,9 +114,9 @@ impl Entry {
 impl StoredEntry {
     /// Returns the resources that were to leave the stack and stay in AWS because their create was undone: by this run if it is a
     /// rollback, or else by that of a failed deploy, so that no release has had them.
-    pub fn undone_creates(&self, occasion: RunKind) -> impl Iterator<Item = &ResourceState> {
+    pub fn undone_creates(&self, kind: RunKind) -> impl Iterator<Item = &ResourceState> {
         let is_undone = move |identity: &String| {
-            occasion == RunKind::Rollback
+            kind == RunKind::Rollback
                 || self.found.as_ref().is_some_and(|found| found.values().all(|other| other != identity))
         };
         self.removed.iter().filter_map(move |(identity, removal)| match removal {
@@ -211,9 +211,14 @@ impl StoredEntry {
             rollback_triggers: settings.rollback_triggers,
             expires_at: settings.expires_at,
         };
-        let occasion = if own.reason == StackReason::Follower { RunKind::Follow } else { task.occasion };
+        let kind = if own.reason == StackReason::Follower { RunKind::Follow } else { task.kind };
         Ok(Some((
-            EntryKey { at: stack.begun_at, occasion, before: before(stack), run: config.run.name.clone() },
+            EntryKey {
+                at: stack.begun_at,
+                occasion: kind,
+                before: before(stack),
+                run: config.run.name.clone(),
+            },
             stored,
         )))
     }

@@ -96,7 +96,7 @@ impl Release {
                 release.app.clone_from(&app);
             }
             if let Some(restoration) = &config.restoration {
-                release.returns_to = Some(restoration.moment.clone());
+                release.returns_to = Some(restoration.point.clone());
             }
             release.stacks.push(ReleasedStack {
                 place: (*place).clone(),
@@ -115,7 +115,7 @@ impl Release {
         }
         let owner = owner_of(release.app.as_deref(), &release.claims.started_by);
         let run = plan.config.run.name.clone();
-        Ok(at.map(|at| (ReleaseKey { at, occasion: task.occasion, owner, run }, release)))
+        Ok(at.map(|at| (ReleaseKey { at, kind: task.kind, owner, run }, release)))
     }
 
     /// Parses the object at the [place](LoggedRun::place) of a run.

@@ -238,7 +238,7 @@ impl Judge<'_> {
         }
         self.saved_plan(&changing);
         self.verdict.refuse(self.around.alarm.clone().map(|found| match found {
-            Ok(trouble) => trouble.before_deploy(),
+            Ok(problem) => problem.before_deploy(),
             Err(error) => error,
         }));
         let Some(function) = guards.rules.reviewer(&changing) else { return };
@@ -312,7 +312,7 @@ impl RunPlan<'_> {
             Action::Rollback => {
                 let restoration = self.deployments().find_map(|deployment| deployment.stack.restoration());
                 let release =
-                    restoration.map_or_else(|| "RUN~1".to_owned(), |restoration| restoration.moment.name());
+                    restoration.map_or_else(|| "RUN~1".to_owned(), |restoration| restoration.point.name());
                 Some(error.hint(format!(
                     "name only the other stacks, or deploy it without the protection and then run `cdkdctl rollback --to {release}`"
                 )))

@@ -33,7 +33,7 @@ impl UnplannedStack {
             let named = |resources: &RemovedResources| {
                 resources.named(value, None, references.of(name)).map(str::to_owned)
             };
-            let fate = match listing.entries.get(name) {
+            let outcome = match listing.entries.get(name) {
                 None => "is removed".to_owned(),
                 Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,
                 Some(entry) if is_secret(entry) || !settings.exports => "leaves the proxy stack".to_owned(),
@@ -44,7 +44,7 @@ impl UnplannedStack {
                 },
             };
             warnings.push(format!(
-                "the output `{name}` of {} {fate}; stacks of CloudFormation may read it, and keep the old value until they are updated",
+                "the output `{name}` of {} {outcome}; stacks of CloudFormation may read it, and keep the old value until they are updated",
                 self.key()
             ));
         }

@@ -133,7 +133,7 @@ struct Locked {
 }
 
 impl WaveQueue {
-    /// Returns the roster for a response that has the `levels` of a run, if the run needs one. A run that only publishes has no
+    /// Returns the queue for a response that has the `levels` of a run, if the run needs one. A run that only publishes has no
     /// steps for single stacks, so their number does not matter.
     pub fn of_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
         let Some(levels) = response.get("levels") else { return Ok(None) };
@@ -361,8 +361,8 @@ fn parse<'v, T: Deserialize<'v>>(value: &'v Value) -> Result<T> {
 mod tests {
     use super::*;
 
-    /// Returns the roster of stacks in this order, each with the positions of those that it needs.
-    fn roster(needs: &[Vec<usize>], length: usize) -> WaveQueue {
+    /// Returns the queue of stacks in this order, each with the positions of those that it needs.
+    fn queue(needs: &[Vec<usize>], length: usize) -> WaveQueue {
         let name = |at: &usize| format!("n{at:0length$}");
         let stack = |(at, needs): (usize, &Vec<usize>)| {
             let needs: Vec<_> = needs.iter().map(|need| format!("{}/us-east-1", name(need))).collect();
@@ -374,7 +374,7 @@ mod tests {
 
     /// Goes through all waves, and returns them as text. `end` says how a stack ends.
     fn play(
-        roster: &mut WaveQueue,
+        queue: &mut WaveQueue,
         mut pass: Pass,
         per_wave: usize,
         end: impl Fn(Pass, &Item) -> StackEnd,
@@ -382,7 +382,7 @@ mod tests {
         let mut waves = Vec::new();
         loop {
             let wave;
-            (pass, wave) = roster.next_wave(pass, per_wave);
+            (pass, wave) = queue.next_wave(pass, per_wave);
             if wave.is_empty() {
                 return waves;
             }
@@ -394,7 +394,7 @@ mod tests {
             waves.push(wave.iter().map(shown).collect::<Vec<_>>().join(" "));
             let ends =
                 wave.iter().map(|item| StackEnd { r#ref: Some(item.r#ref.clone()), ..end(pass, item) });
-            roster.note(ends.collect()).unwrap();
+            queue.note(ends.collect()).unwrap();
         }
     }
 
@@ -406,30 +406,27 @@ mod tests {
     fn a_stack_is_not_started_if_one_before_it_has_failed_in_an_earlier_wave() {
         let needs = [vec![], vec![0], vec![1], vec![0], vec![2], vec![]];
         assert_eq!(
-            play(&mut roster(&needs, 1), Pass::Deploy, 2, succeeds_unless("n1")),
+            play(&mut queue(&needs, 1), Pass::Deploy, 2, succeeds_unless("n1")),
             ["n0 n1<n0", "n3 n5"]
         );
         let needs = [vec![2], vec![2], vec![3], vec![]];
-        assert_eq!(
-            play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("")),
-            ["n0 n1", "n2 n3<n2"]
-        );
-        assert_eq!(play(&mut roster(&needs, 1), Pass::Destroy, 2, succeeds_unless("n1")), ["n0 n1"]);
+        assert_eq!(play(&mut queue(&needs, 1), Pass::Destroy, 2, succeeds_unless("")), ["n0 n1", "n2 n3<n2"]);
+        assert_eq!(play(&mut queue(&needs, 1), Pass::Destroy, 2, succeeds_unless("n1")), ["n0 n1"]);
     }
 
     #[test]
     fn a_clean_up_needs_those_of_its_consumers_in_earlier_waves() {
         for (failing, last) in [("", "n0!"), ("n1", "n0")] {
-            let mut roster = roster(&[vec![], vec![0]], 1);
+            let mut queue = queue(&[vec![], vec![0]], 1);
             let producer = json!({ "ref": { "stack": "n0", "region": "us-east-1" }, "rank": 1, "users": ["n1/us-east-1"] });
-            roster.absorb(&mut json!({ "stacks": [producer] })).unwrap();
+            queue.absorb(&mut json!({ "stacks": [producer] })).unwrap();
             let end = |pass: Pass, item: &Item| match pass {
                 Pass::Deploy => {
                     StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() }
                 }
                 _ => succeeds_unless(failing)(pass, item),
             };
-            assert_eq!(play(&mut roster, Pass::Deploy, 1, end), ["n0", "n1", "n1!", last]);
+            assert_eq!(play(&mut queue, Pass::Deploy, 1, end), ["n0", "n1", "n1!", last]);
         }
     }
 
@@ -438,9 +435,9 @@ mod tests {
         let holds =
             |item: &Item| StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() };
         for (failing, undone) in [("", &["n3 n2", "n1 n0<n1"][..]), ("n2", &["n3 n2"])] {
-            let mut roster = roster(&[vec![], vec![0], vec![1], vec![]], 1);
-            let wave = roster.next_wave_of(Pass::Deploy, 4);
-            roster
+            let mut queue = queue(&[vec![], vec![0], vec![1], vec![]], 1);
+            let wave = queue.next_wave_of(Pass::Deploy, 4);
+            queue
                 .note(
                     wave.iter()
                         .map(|item| StackEnd { r#ref: Some(item.r#ref.clone()), ..holds(item) })
@@ -455,8 +452,8 @@ mod tests {
                     holds(item)
                 }
             };
-            assert_eq!(play(&mut roster, Pass::Undo, 2, end), undone);
-            let closed = roster.next_wave_of(Pass::CleanUp, 4);
+            assert_eq!(play(&mut queue, Pass::Undo, 2, end), undone);
+            let closed = queue.next_wave_of(Pass::CleanUp, 4);
             assert_eq!(closed.len(), 4 - usize::from(!failing.is_empty()));
         }
     }
@@ -465,11 +462,11 @@ mod tests {
     fn f1_waves_and_outputs_stay_small_with_long_names_and_many_dependencies() {
         let needs: Vec<Vec<usize>> =
             (0..300).map(|at: usize| (at.saturating_sub(40)..at).collect()).collect();
-        let mut roster = roster(&needs, 127);
-        let waves = play(&mut roster, Pass::Deploy, STACKS_PER_WAVE, succeeds_unless(""));
+        let mut queue = queue(&needs, 127);
+        let waves = play(&mut queue, Pass::Deploy, STACKS_PER_WAVE, succeeds_unless(""));
         assert_eq!(waves.iter().map(|wave| wave.split(' ').count()).sum::<usize>(), 300);
         let mut response = json!({ "answer": { "stacks": vec!["x".repeat(998); 150] } });
-        roster.absorb(&mut response).unwrap();
+        queue.absorb(&mut response).unwrap();
         assert_eq!(
             (response["answer"]["stacks"].as_array().unwrap().len(), &response["answer"]["stackCount"]),
             (100, &json!(150))
@@ -477,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_run_has_no_roster_and_too_large_a_one_is_refused() {
+    fn a_small_run_has_no_queue_and_too_large_a_one_is_refused() {
         let response = |count: usize| json!({ "levels": [vec![json!({ "stack": "A", "region": "us-east-1", "needs": [] }); count]] });
         assert_eq!(WaveQueue::of_response("e", &response(100), STACKS_PER_WAVE).unwrap(), None);
         assert!(WaveQueue::of_response("e", &response(101), STACKS_PER_WAVE).unwrap().is_some());

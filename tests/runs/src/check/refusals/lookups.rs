@@ -38,7 +38,7 @@ impl PlannedStacks<'_> {
         chosen.flat_map(|(_, stack)| stack.reads()).any(|(producer, number)| is_missing(producer, number))
     }
 
-    /// Whether a run that nobody attends would take something from a stack that reads from it, or that depends on a stack to destroy.
+    /// Whether a scheduled run would take something from a stack that reads from it, or that depends on a stack to destroy.
     pub(super) fn is_needed_by_others(&self) -> bool {
         let checker = self.scene.checker;
         let intent = &self.run.intent;
@@ -47,7 +47,7 @@ impl PlannedStacks<'_> {
             checker.producers(*other).iter().any(|producer| self.planned.contains_key(producer))
                 || dependencies.any(|dependency| intent.removes(*dependency))
         };
-        intent.is_unattended() && STACKS.iter().filter(|name| !intent.removes(**name)).any(needs)
+        intent.is_scheduled() && STACKS.iter().filter(|name| !intent.removes(**name)).any(needs)
     }
 
     /// Returns the value that a switch has now, and the one that it will have once its stack is deployed.

@@ -30,12 +30,12 @@ fn carry_out(
     let Call { operation, type_name, identifier, document } = call;
     let own = key(type_name, identifier);
     let code = failing.map(|failing| failing.code(*operation == Operation::Update));
-    let moment = failing.map(|failing| failing.moment);
-    let is_partial = moment == Some(FaultTiming::Midway);
+    let timing = failing.map(|failing| failing.timing);
+    let is_partial = timing == Some(FaultTiming::Midway);
     // The response to a create echoes the name.
     let echo = schema::identifier(&schema_of(type_name), document)
         .or_else(|| Some(cloud.namesake(type_name, document)?.1));
-    if moment == Some(FaultTiming::Early) || document.to_string().contains(INVALID) {
+    if timing == Some(FaultTiming::Early) || document.to_string().contains(INVALID) {
         return (echo, code.or(Some("InvalidRequest")));
     }
     let refused = match operation {

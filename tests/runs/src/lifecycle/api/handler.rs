@@ -16,7 +16,7 @@ pub fn handle(account: &Account, actor: &Actor, event: &Value) -> Value {
     let mut own = key(CUSTOM, event["PhysicalResourceId"].as_str().unwrap_or("nothing"));
     let properties = event["ResourceProperties"].clone();
     let stays = cloud.objects.get(&own).is_some_and(|object| object.properties["Key"] == properties["Key"]);
-    match (text(event, "RequestType"), failing.map(|failing| failing.moment)) {
+    match (text(event, "RequestType"), failing.map(|failing| failing.timing)) {
         // Nobody could tell that a handler has deleted or replaced although it says otherwise.
         (_, Some(FaultTiming::Early)) | ("Delete", Some(_)) => {}
         ("Delete", None) => drop(cloud.delete(&own)),

@@ -18,7 +18,7 @@ pub fn answer(
     input: Value,
 ) -> Result<Value, Failure> {
     // A single request that takes effect and then fails is an internal error of the service, which the network reports.
-    let failing = account.faults.borrow_mut().failing.take_if(|failing| failing.moment != FaultTiming::Late);
+    let failing = account.faults.borrow_mut().failing.take_if(|failing| failing.timing != FaultTiming::Late);
     if let Some(failing) = failing {
         return Err(refuse(failing.code(false)));
     }

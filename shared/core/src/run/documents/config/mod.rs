@@ -63,7 +63,7 @@ pub struct DeployTask {
     pub guards: Guards,
     pub requests: ResourceRequests,
     pub pending_outputs: PendingOutputs,
-    pub occasion: RunKind,
+    pub kind: RunKind,
     pub claims: Claims,
     pub stacks: Vec<StackConfig>,
     /// Only in a dry run: the beginning of the document under which the plan is kept.
@@ -242,7 +242,7 @@ impl RunConfig {
     pub fn action(&self) -> Action {
         match &self.task {
             Task::Deploy(task) if task.requests.only_forgets => Action::Forget,
-            Task::Deploy(task) => match task.occasion {
+            Task::Deploy(task) => match task.kind {
                 RunKind::Deploy | RunKind::Follow => Action::Deploy,
                 RunKind::Adopt => Action::Adopt,
                 RunKind::Redeploy => Action::Redeploy,

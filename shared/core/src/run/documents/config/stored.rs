@@ -34,8 +34,8 @@ pub(super) struct StoredTask {
     review: ReviewField,
     #[serde(default, skip_serializing_if = "is_default")]
     pending_outputs: PendingOutputs,
-    #[serde(default, skip_serializing_if = "is_default")]
-    occasion: RunKind,
+    #[serde(default, rename = "occasion", skip_serializing_if = "is_default")]
+    kind: RunKind,
     #[serde(default, skip_serializing_if = "is_default")]
     claims: Claims,
     stacks: Vec<StackConfig>,
@@ -66,7 +66,7 @@ struct ReviewField {
 
 impl From<StoredTask> for DeployTask {
     fn from(stored: StoredTask) -> Self {
-        let StoredTask { options, mut review, pending_outputs, occasion, claims, mut stacks } = stored;
+        let StoredTask { options, mut review, pending_outputs, kind, claims, mut stacks } = stored;
         for stack in &mut stacks {
             stack.unnamed_stage = review.unnamed_stages.remove(&id(&stack.key()));
         }
@@ -85,7 +85,7 @@ impl From<StoredTask> for DeployTask {
                 only_forgets: review.only_forgets,
             },
             pending_outputs,
-            occasion,
+            kind,
             claims,
             stacks,
             to_save: review.to_save,
@@ -102,7 +102,7 @@ impl From<DeployTask> for StoredTask {
             guards,
             requests,
             pending_outputs,
-            occasion,
+            kind,
             claims,
             stacks,
             to_save,
@@ -128,7 +128,7 @@ impl From<DeployTask> for StoredTask {
             triggers: guards.triggers,
             expects_revisions: stacks.iter().any(|stack| stack.expected_revision.is_some()),
         };
-        Self { options, review, pending_outputs, occasion, claims, stacks }
+        Self { options, review, pending_outputs, kind, claims, stacks }
     }
 }
 
@@ -191,8 +191,8 @@ pub(super) struct StoredStack {
     stage: String,
     #[serde(default, skip_serializing_if = "is_default")]
     do_not_refactor: Vec<String>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    tenure: StoredOwnership,
+    #[serde(default, rename = "tenure", skip_serializing_if = "is_default")]
+    ownership: StoredOwnership,
 }
 
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
@@ -208,7 +208,7 @@ struct StoredOwnership {
 
 impl StoredStack {
     const fn reason(&self) -> StackReason {
-        if self.tenure.is_pruned {
+        if self.ownership.is_pruned {
             StackReason::Leaving
         } else if self.is_former {
             StackReason::MoveSource
@@ -241,13 +241,13 @@ impl From<StoredStack> for StackConfig {
             existing: stored.existing,
             repeated_revision: stored.repeated_revision,
             restoration: stored.restoration,
-            expected_revision: stored.tenure.expected_revision,
-            app: stored.tenure.app,
+            expected_revision: stored.ownership.expected_revision,
+            app: stored.ownership.app,
             stage: stored.stage,
             unnamed_stage: None,
             do_not_refactor: stored.do_not_refactor,
-            new_triggers: stored.tenure.rollback_triggers,
-            expiry: stored.tenure.expiry,
+            new_triggers: stored.ownership.rollback_triggers,
+            expiry: stored.ownership.expiry,
         }
     }
 }
@@ -273,7 +273,7 @@ impl From<StackConfig> for StoredStack {
             depends_on: config.depends_on,
             stage: config.stage,
             do_not_refactor: config.do_not_refactor,
-            tenure: StoredOwnership {
+            ownership: StoredOwnership {
                 app: config.app,
                 rollback_triggers: config.new_triggers,
                 expiry: config.expiry,

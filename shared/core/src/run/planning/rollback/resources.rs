@@ -29,7 +29,7 @@ pub type Given = BTreeMap<RecordKey, IndexMap<String, String>>;
 /// would replace by an empty one although an earlier one may still exist.
 pub fn restorations(
     stacks: &BTreeMap<RecordKey, Returning>,
-    moment: &RollbackPoint,
+    point: &RollbackPoint,
     log: &Log,
     given: &Given,
 ) -> Result<BTreeMap<RecordKey, Restoration>> {
@@ -42,13 +42,13 @@ pub fn restorations(
         for (key, stack) in here {
             let resources = past.resources(&key.stack, stack);
             let mut restoration = Restoration {
-                moment: moment.clone(),
+                point: point.clone(),
                 retained: past.retained(&key.stack, &resources, log),
                 created: past.created(&key.stack),
                 has_moves,
                 resources,
             };
-            take_given(&mut restoration, stack, given.get(key), &moment.run);
+            take_given(&mut restoration, stack, given.get(key), &point.run);
             errors.extend(past.refusals_of_departures(&key.stack, &restoration, log));
             errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &restoration));
             restorations.insert(key.clone(), restoration);

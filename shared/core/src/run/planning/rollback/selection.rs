@@ -16,11 +16,11 @@ use crate::run::planning::moves::former::partners;
 use crate::state::Record;
 
 /// What a rollback is aimed at.
-pub struct Aim<'a> {
+pub struct RollbackScope<'a> {
     pub log: &'a Log,
     pub run: &'a LoggedRun,
     pub release: &'a Release,
-    pub moment: RollbackPoint,
+    pub point: RollbackPoint,
     /// Whether only this run is to be undone. That concerns only the stacks which it has changed.
     pub is_last: bool,
     pub named: NamedStacks,
@@ -52,14 +52,14 @@ fn owner_of(record: &Record, undone: &[(EntryKey, StoredEntry)]) -> Option<Strin
     }
 }
 
-impl<'a> Aim<'a> {
+impl<'a> RollbackScope<'a> {
     fn is_of_release(&self, key: &RecordKey) -> bool {
         self.run.changed.contains(key) || !self.is_last && self.release.stack(key).is_some()
     }
 
-    /// Whether a stack of the release existed at the moment.
+    /// Whether a stack of the release existed at the rollback point.
     const fn existed(&self, stack: &ReleasedStack) -> bool {
-        if self.moment.is_before { !stack.is_new } else { !stack.leaves }
+        if self.point.is_before { !stack.is_new } else { !stack.leaves }
     }
 
     fn names_stacks(&self) -> bool {
@@ -73,7 +73,7 @@ impl<'a> Aim<'a> {
         }
         let creator = |(key, history): (&'a RecordKey, &'a History)| {
             let first =
-                self.moment.undone(key, history).ok()?.first().filter(|entry| entry.before == Before::New)?;
+                self.point.undone(key, history).ok()?.first().filter(|entry| entry.before == Before::New)?;
             Some((key, self.log.run_of(first)?))
         };
         self.log.histories.iter().filter(|(key, _)| !self.is_of_release(key)).filter_map(creator).collect()
@@ -104,9 +104,9 @@ impl<'a> Aim<'a> {
     /// # Errors
     /// Returns the errors of [`RollbackPoint::undone`] and [`RollbackPoint::check_is_last`].
     pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        let undone = self.moment.undone(key, history)?;
+        let undone = self.point.undone(key, history)?;
         if self.is_last {
-            self.moment.check_is_last(key, undone)?;
+            self.point.check_is_last(key, undone)?;
         }
         Ok(undone)
     }
@@ -134,7 +134,7 @@ impl<'a> Aim<'a> {
     fn is_other_stack(&self, key: &RecordKey, undone: &[(EntryKey, StoredEntry)]) -> bool {
         let Some((first, _)) = undone.first() else { return false };
         let is_member = self.release.stack(key).is_some_and(|stack| self.existed(stack));
-        if first.before == Before::New && !self.moment.is_of(first) && is_member {
+        if first.before == Before::New && !self.point.is_of(first) && is_member {
             return true;
         }
         // A pruned stack is still the same if its own app or a rollback has brought it back.
@@ -168,7 +168,7 @@ impl<'a> Aim<'a> {
             || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
         // What the app itself has done to a dependency is undone, as long as its owner has not deployed it since.
         let is_by_app = |entry: &EntryKey| {
-            self.moment.is_of(entry)
+            self.point.is_of(entry)
                 || self.run.owner.is_some()
                     && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
         };
@@ -211,11 +211,12 @@ impl<'a> Aim<'a> {
     pub fn unselected(&self) -> Vec<String> {
         let histories = self.log.histories.iter().filter(|(key, _)| self.release.stack(key).is_some());
         let left =
-            histories.filter(|(key, history)| !self.named.have(key) && self.moment.has_changed(key, history));
+            histories.filter(|(key, history)| !self.named.have(key) && self.point.has_changed(key, history));
         left.map(|(key, _)| self.left_behind(key, "it is not selected")).collect()
     }
 
-    /// Returns the stacks that existed at the moment, and have no history. They have been destroyed, unless they have a record.
+    /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,
+    /// unless they have a record.
     pub fn without_history(&self) -> Vec<RecordKey> {
         let keys = self.release.stacks.iter().filter(|stack| self.existed(stack)).map(ReleasedStack::key);
         keys.filter(|key| !self.log.histories.contains_key(key)).collect()
@@ -234,7 +235,7 @@ impl<'a> Aim<'a> {
             );
         }
         let is_as_then = |key: &RecordKey| {
-            self.log.histories.get(key).is_none_or(|history| !self.moment.has_changed(key, history))
+            self.log.histories.get(key).is_none_or(|history| !self.point.has_changed(key, history))
         };
         missing.retain(|key| !stacks.contains_key(key) && is_as_then(key));
         missing

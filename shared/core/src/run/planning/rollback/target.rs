@@ -37,7 +37,7 @@ impl Log {
         let why = match alike.next() {
             None => format!("no stack has a run `{name}` in its history"),
             Some(newest) if alike.all(|run| run.name == newest.name) => {
-                return Ok((newest, newest.moment(is_before)));
+                return Ok((newest, newest.point(is_before)));
             }
             Some(_) => format!("the names of several runs begin with `{name}`"),
         };
@@ -107,7 +107,7 @@ impl LastDeploy {
     /// Returns the runs whose releases [`Self::choose`] needs, the last one first.
     pub fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         let mut candidates = Vec::new();
-        for run in log.runs.iter().filter(|run| run.is_deploy() || run.occasion == RunKind::Rollback) {
+        for run in log.runs.iter().filter(|run| run.is_deploy() || run.kind == RunKind::Rollback) {
             let is_own = match (&self.deployer, &run.owner) {
                 (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
                 (Deployer::Anybody, _) => Some(true),
@@ -169,11 +169,11 @@ impl LastDeploy {
         let (deploy, _) = last;
         for key in log.touched(last).iter().filter(|key| self.stacks.have(key)) {
             let mut later = read.iter().filter(|(run, _)| run.at > deploy.at && run.changed.contains(key));
-            let Some((rollback, Release { returns_to: Some(moment), .. })) = later.next() else { continue };
+            let Some((rollback, Release { returns_to: Some(point), .. })) = later.next() else { continue };
             let undone = log
                 .histories
                 .get(key)
-                .and_then(|history| moment.undone(key, history).ok())
+                .and_then(|history| point.undone(key, history).ok())
                 .unwrap_or_default();
             if undone.iter().any(|entry| entry.at < deploy.at && entry.occasion.is_deploy()) {
                 let message = format!(
@@ -181,7 +181,7 @@ impl LastDeploy {
                     rollback.name
                 );
                 return Err(refusal(message)
-                    .hint(format!("name the release that you want, such as `--to {}`", moment.name())));
+                    .hint(format!("name the release that you want, such as `--to {}`", point.name())));
             }
         }
         Ok(())

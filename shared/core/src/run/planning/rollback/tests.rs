@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::resources::{Given, restorations};
-use super::selection::Aim;
+use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
 use crate::plan::restoration::{Restoration, identity_of};
@@ -19,8 +19,8 @@ fn key(name: &str) -> RecordKey {
     RecordKey::parse(name, "eu-west-1").unwrap()
 }
 
-fn entry_key(at: i64, occasion: RunKind, before: Before) -> EntryKey {
-    EntryKey { at, occasion, before, run: format!("run-of-{at}-o-clock") }
+fn entry_key(at: i64, kind: RunKind, before: Before) -> EntryKey {
+    EntryKey { at, occasion: kind, before, run: format!("run-of-{at}-o-clock") }
 }
 
 fn revision() -> Before {
@@ -36,7 +36,7 @@ struct Account {
 
 impl Account {
     /// Adds a run. Each stack is a name with marks: `+` is created, `~` is changed, `?` fails as a new one, `&` is a dependency.
-    fn run(mut self, at: i64, occasion: RunKind, app: Option<&str>, stacks: &[&str]) -> Self {
+    fn run(mut self, at: i64, kind: RunKind, app: Option<&str>, stacks: &[&str]) -> Self {
         let mut listed = Vec::new();
         for stack in stacks {
             let name = stack.trim_matches(['+', '~', '?', '&']);
@@ -47,11 +47,11 @@ impl Account {
             }));
             if stack.contains(['+', '~']) {
                 let before = if is_new { Before::New } else { revision() };
-                self.places.push(entry_key(at, occasion, before).place(&key(name), "cdkd"));
+                self.places.push(entry_key(at, kind, before).place(&key(name), "cdkd"));
             }
         }
-        let run = entry_key(at, occasion, Before::New).run;
-        self.places.push(ReleaseKey { at, occasion, owner: owner_of(app, "ci"), run }.place("cdkd"));
+        let run = entry_key(at, kind, Before::New).run;
+        self.places.push(ReleaseKey { at, kind, owner: owner_of(app, "ci"), run }.place("cdkd"));
         let release = json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed });
         self.releases.insert(at, serde_json::from_value(release).unwrap());
         self
@@ -74,13 +74,13 @@ impl Account {
         search.choose(&log, &read).map(|(run, _)| run.at)
     }
 
-    fn aim<'a>(&'a self, log: &'a Log, release: &str) -> Aim<'a> {
-        let (run, moment) = log.find(release).unwrap();
-        Aim {
+    fn scope<'a>(&'a self, log: &'a Log, release: &str) -> RollbackScope<'a> {
+        let (run, point) = log.find(release).unwrap();
+        RollbackScope {
             log,
             run,
             release: &self.releases[&run.at],
-            moment,
+            point,
             is_last: false,
             named: NamedStacks::default(),
             app: None,
@@ -101,8 +101,8 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
         .deploy(4, None, &["~A"]);
     let log = account.log();
     let undone = |release: &str, stack: &str, history: &History| {
-        let (_, moment) = log.find(release).unwrap();
-        moment
+        let (_, point) = log.find(release).unwrap();
+        point
             .undone(&key(stack), history)
             .map(|entries| entries.iter().map(|entry| entry.at).collect::<Vec<_>>())
     };
@@ -165,8 +165,8 @@ fn undoing_the_last_deploy_never_goes_forward() {
     for (release, is_refused) in
         [("run-of-3~1", false), ("run-of-2", false), ("run-of-3", false), ("run-of-1", true)]
     {
-        let moment = account.log().find(release).unwrap().1;
-        account.releases.get_mut(&4).unwrap().returns_to = Some(moment);
+        let point = account.log().find(release).unwrap().1;
+        account.releases.get_mut(&4).unwrap().returns_to = Some(point);
         assert_eq!(account.last_deploy(app("shop"), &[]).is_err(), is_refused, "{release}");
     }
 }
@@ -183,9 +183,9 @@ fn a_later_stack_joins_only_the_release_of_its_own_app() {
     for (first, later, stacks, joins) in table {
         let account = Account::default().deploy(1, first, &["+Shop"]).deploy(2, later, stacks);
         let log = account.log();
-        let aim = account.aim(&log, "run-of-1");
-        assert_eq!(aim.creators().len(), 1);
-        assert_eq!(aim.has_joined(&key("Extra"), &account.releases[&2]), joins, "{later:?} {stacks:?}");
+        let scope = account.scope(&log, "run-of-1");
+        assert_eq!(scope.creators().len(), 1);
+        assert_eq!(scope.has_joined(&key("Extra"), &account.releases[&2]), joins, "{later:?} {stacks:?}");
     }
 }
 
@@ -193,13 +193,13 @@ fn a_later_stack_joins_only_the_release_of_its_own_app() {
 fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
     let exclusion = |account: Account, owner: &str| {
         let log = account.log();
-        let aim = account.aim(&log, "run-of-2");
+        let scope = account.scope(&log, "run-of-2");
         let mut record = Record::new(&key("B"));
         let app = Some(AppMembership { name: owner.to_owned(), stage: String::new() });
         record.set_deploy(&Deploy { app, ..Deploy::default() });
-        let undone = aim.undone(&key("B"), &log.histories[&key("B")]).unwrap();
+        let undone = scope.undone(&key("B"), &log.histories[&key("B")]).unwrap();
         let undone: Vec<_> = undone.iter().map(|entry| (entry.clone(), StoredEntry::default())).collect();
-        aim.exclusion(&key("B"), &record, &undone).unwrap_or_default()
+        scope.exclusion(&key("B"), &record, &undone).unwrap_or_default()
     };
     let shop = Some("shop");
     let first = || Account::default().deploy(2, shop, &["+A", "+B"]);
