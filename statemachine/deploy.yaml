@@ -104,12 +104,12 @@ steps:
     watches: $response.watches = true}
   Output: {moves: $exists($response.moves)}
 - What has it found?: Without moves, no record has changed so far
-  choose: {$input.moves: Move resources, $count($summaries) > 0: Release unchanged stacks, else: Deploy stacks}
+  choose: {$input.moves: Move resources, $count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
 - Move resources: Gives resources their new logical ids and stacks; only the records change
   call: save-state move
 - Is any follower left alone?: It holds no old value
-  choose: {$count($summaries) > 0: Release unchanged stacks, else: Deploy stacks}
-- Release unchanged stacks: They skip all later steps, and other runs may have them
+  choose: {$count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
+- Unlock unchanged stacks: They skip all later steps, and other runs may have them
   call: save-state release
   payload: {run: $run, stacks: "[$stacks[id in $applied].ref]", which: unchanged}
 
@@ -197,7 +197,7 @@ steps:
     $isLarge: {Assign: {phase: deploy}, Next: Next wave}
     $mustWatch: Watch alarms
     $count($held) > 0: Clean up stacks
-    $count($notStarted) > 0: Release
+    $count($notStarted) > 0: Unlock
     else: Finish
 
 - Watch alarms: Says whether one has gone off since the run began to change its stacks
@@ -299,7 +299,7 @@ steps:
   - Signal producers: {like: Signal followers}
   - Clean-up ended: {like: Stack ended}
 - Were all started?: A stack without a row was not
-  choose: {$count($notStarted) > 0: Release, else: Finish}
+  choose: {$count($notStarted) > 0: Unlock, else: Finish}
 
 - Next wave:
   like: Next wave
@@ -320,7 +320,7 @@ steps:
   - Undo wave: {like: Stacks of a wave, steps of: Undo stacks}
   - Clean up wave: {like: Stacks of a wave, steps of: Clean up stacks}
 
-- Release
+- Unlock
 - Finish
 - Did every stack succeed?:
   like: Did every stack succeed?

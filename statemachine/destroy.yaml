@@ -59,7 +59,7 @@ steps:
   - Signal followers
   - Stack ended
 - Were all started?: A stack without a row was not
-  choose: {$isLarge: {Assign: {phase: destroy}, Next: Next wave}, $count($notStarted) > 0: Release, else: Finish}
+  choose: {$isLarge: {Assign: {phase: destroy}, Next: Next wave}, $count($notStarted) > 0: Unlock, else: Finish}
 
 - Next wave
 - Is there a wave?
@@ -71,7 +71,7 @@ steps:
   - Recover wave: {like: Stacks of a wave, steps of: Recover stacks}
   - Destroy wave: {like: Stacks of a wave, steps of: Destroy stacks}
 
-- Release
+- Unlock
 - Finish
 - Did every stack succeed?
 - Destroyed: Every stack is gone

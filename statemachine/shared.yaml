@@ -98,7 +98,7 @@ states:
     $count($input.items) > 0: Wave
     $phase = 'recover' and $error != null: Abort all
     $phase = 'recover': Prepare
-    else: Release
+    else: Unlock
 - Wave: An execution of its own, so that the history of this one stays short
   distributed: true
   given: [run, phase, causeLimit, atOnce, items]
@@ -126,7 +126,7 @@ states:
   TimeoutSeconds: 86400
   Assign: null
   Output: $states.result
-- Not started: A stack before it has failed; `Release` unlocks it
+- Not started: A stack before it has failed; `Unlock` unlocks it
   result: {ref: $item.ref, succeeded: false}
 - Does any stack wait for it?: All paths of a stack end here
   choose: {$count($item.followers) > 0: Signal followers, else: Stack ended}
@@ -152,7 +152,7 @@ states:
 
 # ---- The end of a run
 
-- Release: Unlocks the stacks that were not started
+- Unlock: Unlocks the stacks that were not started
   call: save-state release
   payload: {run: $run, stacks: "[$notStarted.ref]", which: notStarted}
   Catch: [{ErrorEquals: [States.ALL], Next: below}]    # something else has failed before

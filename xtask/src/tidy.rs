@@ -103,7 +103,7 @@ fn every_task_retries_what_may_pass_and_catches_the_rest() {
 
 #[test]
 fn every_failure_under_the_lock_is_aborted() {
-    // These states come before the lock, or after the last stack was unlocked, or release their locks themselves.
+    // These states come before the lock, or after the last stack was unlocked, or remove their locks themselves.
     let without_lock = [
         "Read assembly",
         "Convert records",
@@ -115,12 +115,12 @@ fn every_failure_under_the_lock_is_aborted() {
         "List obstacles",
         "Plan adoption",
         "Retain in CloudFormation",
-        "Release",
+        "Unlock",
         "Finish",
         "Delete from CloudFormation",
         "Abort all",
     ];
-    // A search takes the lock of a stack and releases it in one invocation.
+    // A search takes the lock of a stack and removes it in one invocation.
     for machine in MACHINES.into_iter().filter(|machine| !SEARCHES.contains(machine)) {
         let scopes = scopes(machine);
         for (depth, scope) in scopes.iter().enumerate() {

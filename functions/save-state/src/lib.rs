@@ -50,17 +50,33 @@ const AT_ONCE: usize = 40;
 #[serde(tag = "action", rename_all = "camelCase")]
 enum Payload {
     Begin(begin::Payload),
-    Move { run: Run, stacks: Vec<StackRef> },
+    Move {
+        run: Run,
+        stacks: Vec<StackRef>,
+    },
     Wait(turn::WaitPayload),
     Signal(turn::SignalPayload),
-    Publish { run: Run, stack: StackRef },
-    Stage { run: Run, stack: StackRef },
+    Publish {
+        run: Run,
+        stack: StackRef,
+    },
+    Stage {
+        run: Run,
+        stack: StackRef,
+    },
     Watch(watch::Payload),
-    MoveBack { run: Run, stacks: Vec<StackRef> },
-    PublishStaged { run: Run, stacks: Vec<StackRef> },
+    MoveBack {
+        run: Run,
+        stacks: Vec<StackRef>,
+    },
+    PublishStaged {
+        run: Run,
+        stacks: Vec<StackRef>,
+    },
     Commit(commit::Payload),
     Abort(abort::Payload),
-    Release(abort::Release),
+    #[serde(rename = "release")]
+    UnlockUnused(abort::UnlockUnused),
     Finish(finish::Payload),
     Convert(convert::Payload),
     Unlock(StackRef),
@@ -113,8 +129,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         }
         Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, &invocation)).await?),
         Payload::Abort(payload) => respond(&abort::abort(payload, &invocation).await?),
-        Payload::Release(payload) => {
-            respond(&abort::release(&payload, &invocation).await.map(|()| Nothing {})?)
+        Payload::UnlockUnused(payload) => {
+            respond(&abort::unlock_unused(&payload, &invocation).await.map(|()| Nothing {})?)
         }
         Payload::Finish(payload) => respond(&finish::finish(payload, &invocation).await?),
         Payload::Convert(payload) => respond(&Box::pin(convert::convert(payload, &invocation)).await?),

@@ -99,7 +99,7 @@ pub fn check_hint(cause: &Value, code: &str, parts: &[&str]) {
 
 impl World {
     /// Expects that no resource, record or index has changed since a mark. Locks may have been taken and
-    /// released.
+    /// removed.
     #[track_caller]
     pub fn check_nothing_changed(&self, mark: u64) {
         assert_eq!(self.mutations(mark), [""; 0], "a resource was changed");

@@ -639,7 +639,7 @@ fn f7_what_no_catch_saw_leaves_no_lock_beyond_the_next_sweep() {
     lock(&world, "OfLongAgo", Some(&ended(&world)), "n");
     // A run has ended while it was waiting in line.
     put_first_in_line(&world, "OfLongAgo", &ended(&world));
-    // A lock that cannot be read does not keep the sweep from releasing others.
+    // A lock that cannot be read does not keep the sweep from removing others.
     api.put_object(world.aws.state_bucket(), &lock_key("Broken"), b"{").unwrap();
 
     let began = Instant::now();

@@ -60,7 +60,7 @@ fn an_installation_goes_on_from_the_copy_of_its_state() {
     world.deploy(app(40));
     let url = world.physical_id("CopyP", "Q");
 
-    // Replication passes no delete of a version on. So the copy also has locks that were released.
+    // Replication passes no delete of a version on. So the copy also has locks that were removed.
     api.create_bucket("state-copy").unwrap();
     for key in api.list_objects(&lost, "").unwrap() {
         let is_replicated = !key.starts_with("cdkd-journal/") && !key.starts_with("cdkd-line/");

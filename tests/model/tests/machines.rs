@@ -5,7 +5,7 @@
 use cdkd_core::protocol::fence::{Append, Close, Enter, FenceOff, JournalRemainder, Lease, TakeOver};
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake, StackIntent};
 use cdkd_core::protocol::journal::Entry;
-use cdkd_core::protocol::lock::{Acquire, Hold, Release, Unlock};
+use cdkd_core::protocol::lock::{Acquire, ForceUnlock, Hold, Unlock};
 use cdkd_core::protocol::step::Machine;
 use cdkd_core::references::export_state::{ReleasedExports, claim, publish, withdraw, withdraw_all};
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
@@ -109,13 +109,13 @@ fn l1_a_run_finds_its_own_lock_again_and_gives_back_no_other() {
     let mut world = world();
     assert!(!run(&mut world, acquire("one")).unwrap().over);
     assert!(run(&mut world, acquire("one")).unwrap().over);
-    let release = |execution: &str| Release::new(key("P"), execution.into(), holder(execution).nonce);
-    run(&mut world, release("two")).unwrap();
+    let unlock = |execution: &str| Unlock::new(key("P"), execution.into(), holder(execution).nonce);
+    run(&mut world, unlock("two")).unwrap();
     assert_eq!(world.locks.len(), 1);
-    run(&mut world, release("one")).unwrap();
+    run(&mut world, unlock("one")).unwrap();
     assert_eq!(world.locks.len(), 0);
-    // The response of the first release was lost, so it is tried again.
-    run(&mut world, release("one")).unwrap();
+    // The response of the first unlock was lost, so it is tried again.
+    run(&mut world, unlock("one")).unwrap();
     assert_eq!(run(&mut world, hold("one")).unwrap_err().code(), Code::LockLostError);
 }
 
@@ -291,7 +291,7 @@ fn a_run_leaves_no_journal_and_no_lock_but_what_is_open() {
 }
 
 #[test]
-fn a_lock_that_is_renewed_while_its_stack_is_closed_is_released() {
+fn a_lock_that_is_renewed_while_its_stack_is_closed_is_removed() {
     let mut start = world();
     run(&mut start, acquire("one")).unwrap();
     start.now += 11 * 60_000;
@@ -308,7 +308,7 @@ fn a_lock_that_is_renewed_while_its_stack_is_closed_is_released() {
 
 #[test]
 fn a_broken_lock_is_fenced_off_first() {
-    let unlock = || Unlock::new(key("P"), "breaker".into(), NOW + 60_000);
+    let unlock = || ForceUnlock::new(key("P"), "breaker".into(), NOW + 60_000);
     let mut world = world();
     assert_eq!(run(&mut world, unlock()).unwrap(), None);
     put_lock(&mut world, "P", "one");

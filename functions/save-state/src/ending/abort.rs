@@ -1,5 +1,5 @@
 //! `abort` ends a run that has failed, or its part in one stack, and `release` unlocks stacks that are unchanged
-//! or were not started. The records then say what exists, the locks are released, and the execution gets the error with
+//! or were not started. The records then say what exists, the stacks are unlocked, and the execution gets the error with
 //! which it fails.
 //!
 //! Only the locks decide which stacks are unlocked: those that name the execution. The documents of the run
@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::CaughtError;
-use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
+use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
@@ -42,7 +42,7 @@ pub(crate) struct Payload {
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Release {
+pub(crate) struct UnlockUnused {
     run: Run,
     stacks: Vec<StackRef>,
 }
@@ -141,7 +141,7 @@ pub(crate) async fn abort_all(
     let unchanged = ignore_if_changed(invocation.runs.documents(run).own::<UnchangedStacks>().await)?
         .flatten()
         .unwrap_or_default();
-    // This must not depend on locks, because a retry does not find those that the first try has released.
+    // This must not depend on locks, because a retry does not find those that the first try has removed.
     let found = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
     let (parts, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
         found.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
@@ -183,12 +183,12 @@ pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<
 }
 
 /// Unlocks stacks that are unchanged or were not started.
-pub(crate) async fn release(payload: &Release, invocation: &Invocation) -> Result<()> {
-    let Release { run, stacks } = payload;
+pub(crate) async fn unlock_unused(payload: &UnlockUnused, invocation: &Invocation) -> Result<()> {
+    let UnlockUnused { run, stacks } = payload;
     all_of(each(stacks, |stack| close_unfinished(invocation, run, stack, Keep::Journal)).await)
 }
 
-/// Ends the run's part in a stack: writes the changes in the journal to the record, and releases the lock. A
+/// Ends the run's part in a stack: writes the changes in the journal to the record, and unlocks the stack. A
 /// journal with open calls stays, and the next run recovers them.
 pub(crate) async fn close_unfinished(
     invocation: &Invocation,
@@ -198,9 +198,9 @@ pub(crate) async fn close_unfinished(
 ) -> Result<()> {
     let key = stack.key();
     let Some(nonce) = held_by(invocation, run, &key).await? else {
-        // The run does not hold the lock. An earlier try may have released it, but died before it removed the
+        // The run does not hold the lock. An earlier try may have removed it, but died before it removed the
         // old versions of the lock.
-        return release_lock(invocation, &key, &run.execution, "").await;
+        return unlock_stack(invocation, &key, &run.execution, "").await;
     };
     let held = StackRef { nonce: Some(nonce), ..stack.clone() };
     let kept =

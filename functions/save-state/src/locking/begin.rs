@@ -191,7 +191,7 @@ struct LockedStack {
 }
 
 /// Locks all stacks if it is the run's turn, and then reads their records. `ids` has the `AWS::StackId` of the stacks that the
-/// run takes over from CloudFormation. A failure releases the locks, unless it only means that an earlier invocation is still
+/// run takes over from CloudFormation. A failure unlocks the stacks, unless it only means that an earlier invocation is still
 /// alive.
 async fn begin_all(
     invocation: &Invocation,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_aws::store::Condition;
-use cdkd_aws::store::stack::{Taken, lock_owner, release_lock, take_lock};
+use cdkd_aws::store::stack::{Taken, lock_owner, take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
@@ -217,7 +217,7 @@ fn is_soon_free(refused: &Error) -> bool {
 
 /// Takes all locks or none.
 ///
-/// They are usually free, so all are tried at once. If any is not, those that were taken are released, and
+/// They are usually free, so all are tried at once. If any is not, those that were taken are removed, and
 /// all are taken in the order of their keys. So two runs that need the same stacks cannot block each other,
 /// and the refusal names the first locked stack.
 async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<Held> {
@@ -243,11 +243,11 @@ async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> R
     Ok(held)
 }
 
-/// Releases the locks that were taken. If this fails for one, `abort` finds it, because it looks at every
+/// Unlocks the stacks that were locked. If this fails for one, `abort` finds it, because it looks at every
 /// lock of the run.
 pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(RecordKey, Taken)]) {
-    let _released =
-        each(held, |(key, taken)| release_lock(invocation, key, &run.execution, &taken.nonce)).await;
+    let _unlocked =
+        each(held, |(key, taken)| unlock_stack(invocation, key, &run.execution, &taken.nonce)).await;
 }
 
 /// Takes the lock of a stack. A run that only corrects the record holds the lock for a moment, so it is

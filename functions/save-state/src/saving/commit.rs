@@ -2,7 +2,7 @@
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
-use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
+use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
 use cdkd_core::run::documents::assets::StackAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::stack::PlannedStack;
@@ -153,7 +153,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
             // An earlier try has finished the commit, or nearly, but its response was lost.
             let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? else { return Err(error) };
             let nonce = stack.nonce.as_deref().unwrap_or_default();
-            release_lock(invocation, &stack.key(), &run.execution, nonce).await?;
+            unlock_stack(invocation, &stack.key(), &run.execution, nonce).await?;
             earlier
         }
         other => other?,

@@ -1,6 +1,6 @@
 //! `convert` takes stacks over from a newer version of the cdkd command line tool. Only their records change.
 
-use cdkd_aws::store::stack::{lock_owner, release_lock, take_lock};
+use cdkd_aws::store::stack::{lock_owner, take_lock, unlock_stack};
 use cdkd_aws::store::{Condition, Written};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
@@ -34,7 +34,7 @@ pub(crate) async fn convert(
         // The tool keeps to the same lock.
         let taken = take_lock(invocation, &key, &lock_owner(run)?).await?;
         let written = write(invocation, &key).await;
-        release_lock(invocation, &key, &run.execution, &taken.nonce).await?;
+        unlock_stack(invocation, &key, &run.execution, &taken.nonce).await?;
         written.map(|()| StackSummary::new(&key, Outcome::Deployed))
     });
     Ok(ConvertResponse { summaries: Error::collect(summaries.await)? })

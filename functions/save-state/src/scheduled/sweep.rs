@@ -1,4 +1,4 @@
-//! `sweep` releases the locks of an execution that ended without doing so, because it was stopped, timed out,
+//! `sweep` unlocks the stacks of an execution that ended without doing so, because it was stopped, timed out,
 //! or failed where no `Catch` sees it (rule F7). It also removes the execution from the line of those that wait for a lock.
 //!
 //! An event of Step Functions names one execution. The schedule names none, and then every lock is looked at,
@@ -111,7 +111,7 @@ async fn held_by_executions(
     Ok((held, errors))
 }
 
-/// Releases all locks whose execution has ended. If one cannot be released now, the others are released all
+/// Removes all locks whose execution has ended. If one cannot be removed now, the others are removed all
 /// the same.
 async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
     let (held, mut errors) = held_by_executions(invocation, None).await?;
@@ -133,7 +133,7 @@ async fn sweep_estate(invocation: &Invocation) -> Result<Swept> {
     Ok(Swept { swept, status: None })
 }
 
-/// Releases the locks of an execution if it has ended. Returns the number of released locks.
+/// Unlocks the stacks of an execution if it has ended. Returns the number of unlocked stacks.
 async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]) -> Result<usize> {
     let status = invocation.aws.executions.ended(execution).await?;
     match (status, Run::of_execution(execution)) {
@@ -142,8 +142,8 @@ async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]
     }
 }
 
-/// Releases the locks that an execution has left, and writes a result that says how it ended, unless it has
-/// written one itself. Returns the number of released locks.
+/// Unlocks the stacks that an execution has left locked, and writes a result that says how it ended, unless it has
+/// written one itself. Returns the number of unlocked stacks.
 async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[RecordKey]) -> Result<usize> {
     // The run's document names all of its stacks, also those without a lock. They belong in the result, and
     // the responses of their handlers have to be deleted.

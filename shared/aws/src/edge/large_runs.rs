@@ -22,7 +22,7 @@ pub async fn with_wave_queue(
     }
     let given = Run::deserialize(&payload["run"]).ok();
     let found = match &given {
-        // An abort has to release the locks whatever has become of the documents, and finds its stacks by itself.
+        // An abort has to unlock the stacks whatever has become of the documents, and finds its stacks by itself.
         Some(run) if payload["action"] == "abort" => read(&invocation, run).await.unwrap_or_default(),
         Some(run) => read(&invocation, run).await?,
         None => None,

@@ -542,7 +542,7 @@ impl<'a> View<'a> {
         Ok(outputs)
     }
 
-    /// Returns the locks that other tools may hold. They have to be read before the records: if such a tool has released its lock by
+    /// Returns the locks that other tools may hold. They have to be read before the records: if such a tool has removed its lock by
     /// then, its record is already written.
     pub async fn locks(&self) -> Result<Vec<(&RecordKey, Result<&Lock, &Error>)>> {
         let estate = self.estate().await?;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::{Close, Entered, JournalRemainder, Lease};
 use cdkd_core::protocol::journal::{Entry, Journal};
-use cdkd_core::protocol::lock::{Acquire, Broken, Hold, Release, Unlock};
+use cdkd_core::protocol::lock::{Acquire, Broken, ForceUnlock, Hold, Unlock};
 use cdkd_core::run::StackRef;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::begin::note_first_deploy;
@@ -58,20 +58,20 @@ pub async fn take_lock(invocation: &Invocation, key: &RecordKey, owner: &LockOwn
     drive(&LockAndJournal { invocation, key }, Acquire::new(key.clone(), owner.clone())).await
 }
 
-/// Releases a lock if this run still holds it under this nonce. See [`Release`].
-pub async fn release_lock(
+/// Unlocks a stack if this run still holds its lock under this nonce. See [`Unlock`].
+pub async fn unlock_stack(
     invocation: &Invocation,
     key: &RecordKey,
     execution: &str,
     nonce: &str,
 ) -> Result<()> {
-    let release = Release::new(key.clone(), execution.to_owned(), nonce.to_owned());
-    drive(&LockAndJournal { invocation, key }, release).await
+    let unlock = Unlock::new(key.clone(), execution.to_owned(), nonce.to_owned());
+    drive(&LockAndJournal { invocation, key }, unlock).await
 }
 
-/// Breaks the lock of an owner that is surely dead. See [`Unlock`].
+/// Breaks the lock of an owner that is surely dead. See [`ForceUnlock`].
 pub async fn break_lock(invocation: &Invocation, key: &RecordKey) -> Result<Option<Broken>> {
-    let unlock = Unlock::new(key.clone(), settings::nonce()?, invocation.deadline);
+    let unlock = ForceUnlock::new(key.clone(), settings::nonce()?, invocation.deadline);
     drive(&LockAndJournal { invocation, key }, unlock).await
 }
 
@@ -177,7 +177,7 @@ impl Session {
         Error::first(left.into_iter().filter_map(Result::err).collect()).map(|()| done)
     }
 
-    /// Takes the lock of a stack, works on its documents, and releases the lock. What an earlier run left in the journal is
+    /// Takes the lock of a stack, works on its documents, and unlocks the stack. What an earlier run left in the journal is
     /// put on record first.
     ///
     /// Fails with `StackLocked` if another run holds the lock, with `EarlierInvocationAlive`, and with the errors of `work`.
@@ -191,7 +191,7 @@ impl Session {
         let id = new_stack_id(&invocation.settings.account, key, settings::random()?);
         let entered = Self::take_over(invocation, run, key, &taken, &id, async |_, _| Ok(())).await;
         if let Err(error) = entered {
-            release_lock(invocation, key, &run.execution, &taken.nonce).await?;
+            unlock_stack(invocation, key, &run.execution, &taken.nonce).await?;
             return Err(error);
         }
         let stack = StackRef { nonce: Some(taken.nonce), ..StackRef::from(key) };

@@ -9,7 +9,7 @@
 //! it cannot (rule L16). See `docs/internals/decisions/leases-of-seconds.md`.
 
 use super::journal::{Entry, Journal};
-use super::lock::{Hold, Release};
+use super::lock::{Hold, Unlock};
 use super::step::{Effect, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
@@ -588,9 +588,9 @@ pub enum JournalRemainder {
 enum Closing {
     Starting,
     /// The journal is removed together with the read of the lock.
-    Removing(Release),
+    Removing(Unlock),
     Appending(Append),
-    Releasing(Release),
+    Unlocking(Unlock),
 }
 
 impl Close {
@@ -598,28 +598,28 @@ impl Close {
         Self { lease, journal, doing: Closing::Starting }
     }
 
-    fn start_release(&self, now: i64) -> Next<Release> {
+    fn start_unlock(&self, now: i64) -> Next<Unlock> {
         let Lease { key, execution, nonce, .. } = self.lease.clone();
-        Release::new(key, execution, nonce).step(now, Vec::new())
+        Unlock::new(key, execution, nonce).step(now, Vec::new())
     }
 
-    fn release(self, now: i64) -> Next<Self> {
-        let next = self.start_release(now);
-        self.releasing(next)
+    fn unlock(self, now: i64) -> Next<Self> {
+        let next = self.start_unlock(now);
+        self.unlocking(next)
     }
 
     fn remove(mut self, now: i64) -> Next<Self> {
-        let Next::Go(release, read_lock) = self.start_release(now) else {
+        let Next::Go(unlock, read_lock) = self.start_unlock(now) else {
             return Next::failed(out_of_step());
         };
-        self.doing = Closing::Removing(release);
+        self.doing = Closing::Removing(unlock);
         Next::Go(self, [read_lock, vec![Effect::RemoveJournal]].concat())
     }
 
-    fn releasing(self, next: Next<Release>) -> Next<Self> {
+    fn unlocking(self, next: Next<Unlock>) -> Next<Self> {
         match next {
-            Next::Go(release, effects) => {
-                Next::Go(Self { doing: Closing::Releasing(release), ..self }, effects)
+            Next::Go(unlock, effects) => {
+                Next::Go(Self { doing: Closing::Unlocking(unlock), ..self }, effects)
             }
             Next::End(end) => Next::End(end),
         }
@@ -630,7 +630,7 @@ impl Close {
             Next::Go(append, effects) => {
                 Next::Go(Self { doing: Closing::Appending(append), ..self }, effects)
             }
-            Next::End(Ok(())) => self.release(now),
+            Next::End(Ok(())) => self.unlock(now),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
@@ -648,13 +648,13 @@ impl Machine for Close {
                     self.appending(now, append.step(now, Vec::new()))
                 }
             },
-            Closing::Removing(release) => match replies.pop() {
-                Some(Reply::Done) => self.releasing(release.step(now, replies)),
+            Closing::Removing(unlock) => match replies.pop() {
+                Some(Reply::Done) => self.unlocking(unlock.step(now, replies)),
                 Some(Reply::Failed(error)) => Next::failed(error),
                 _ => Next::failed(out_of_step()),
             },
             Closing::Appending(append) => self.appending(now, append.step(now, replies)),
-            Closing::Releasing(release) => self.releasing(release.step(now, replies)),
+            Closing::Unlocking(unlock) => self.unlocking(unlock.step(now, replies)),
         }
     }
 }

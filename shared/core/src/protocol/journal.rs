@@ -220,7 +220,7 @@ impl Journal {
         match entry {
             Entry::Fence { invocation, deadline, stack_id, .. } => {
                 // Only `begin` knows the id. Another invocation writes the first fence if a commit died after
-                // it removed the journal and before it released the lock.
+                // it removed the journal and before it unlocked the stack.
                 if !stack_id.is_empty() {
                     self.stack_id.get_or_insert(stack_id);
                 }

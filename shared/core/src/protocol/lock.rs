@@ -1,4 +1,4 @@
-//! Machines that take, hold, release and break the lock of a stack (rules L3, L4, L5, L6, L10, L12).
+//! Machines that take, hold, remove and break the lock of a stack (rules L3, L4, L5, L6, L10, L12).
 //!
 //! Every write is conditional on the `ETag` of the lock that was read. If another writer was faster, a
 //! machine that takes or renews the lock reads it again.
@@ -207,64 +207,64 @@ impl Machine for Hold {
     }
 }
 
-/// The machine that releases a lock if this run still holds it under this nonce. It also removes the old
+/// The machine that unlocks a stack if this run still holds its lock under this nonce. It also removes the old
 /// versions of the lock.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Release {
+pub struct Unlock {
     key: RecordKey,
     execution: String,
     nonce: String,
     reads: u32,
-    doing: Releasing,
+    doing: Unlocking,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Releasing {
+enum Unlocking {
     Starting,
     ReadingLock,
     Deleting,
     Forgetting,
 }
 
-impl Release {
+impl Unlock {
     pub fn new(key: RecordKey, execution: String, nonce: String) -> Self {
-        Self { key, execution, nonce, reads: 0, doing: Releasing::Starting }
+        Self { key, execution, nonce, reads: 0, doing: Unlocking::Starting }
     }
 
     fn read_lock(mut self) -> Next<Self> {
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.on(Releasing::ReadingLock, read_lock)
+        self.on(Unlocking::ReadingLock, read_lock)
     }
 
-    fn on(self, doing: Releasing, effect: Effect) -> Next<Self> {
+    fn on(self, doing: Unlocking, effect: Effect) -> Next<Self> {
         Next::go(Self { doing, ..self }, effect)
     }
 }
 
-impl Machine for Release {
+impl Machine for Unlock {
     type Output = ();
 
     fn step(self, _now: i64, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == Releasing::Starting {
+        if self.doing == Unlocking::Starting {
             return self.read_lock();
         }
         match (self.doing, only(replies)) {
-            (Releasing::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
+            (Unlocking::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
                 if lock.is_of(&self.execution, &self.nonce) =>
             {
-                self.on(Releasing::Deleting, Effect::DeleteLock { etag })
+                self.on(Unlocking::Deleting, Effect::DeleteLock { etag })
             }
             // Another step of the run may have renewed the lock since it was read.
-            (Releasing::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
-            (Releasing::ReadingLock, Reply::Lock(Some(_))) | (Releasing::Deleting, Reply::Written(None)) => {
+            (Unlocking::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
+            (Unlocking::ReadingLock, Reply::Lock(Some(_))) | (Unlocking::Deleting, Reply::Written(None)) => {
                 Next::End(Ok(()))
             }
             // If the lock is gone, an earlier try may have died before it removed the old versions.
-            (Releasing::ReadingLock, Reply::Lock(None)) | (Releasing::Deleting, Reply::Written(Some(_))) => {
-                self.on(Releasing::Forgetting, Effect::ForgetLocks)
+            (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written(Some(_))) => {
+                self.on(Unlocking::Forgetting, Effect::ForgetLocks)
             }
-            (Releasing::Forgetting, Reply::Done) => Next::End(Ok(())),
+            (Unlocking::Forgetting, Reply::Done) => Next::End(Ok(())),
             (_, reply) => Next::unexpected(reply),
         }
     }
@@ -282,17 +282,17 @@ pub struct Broken {
 ///
 /// Fails with `StackLocked` while the execution of the owner may still be running.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Unlock {
+pub struct ForceUnlock {
     key: RecordKey,
     /// The id of the invocation that breaks the lock. Its fence contains the id and the deadline.
     invocation: String,
     deadline: i64,
     found: Option<FoundLock>,
-    doing: Unlocking,
+    doing: ForceUnlocking,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Unlocking {
+enum ForceUnlocking {
     Starting,
     ReadingLock,
     Asking,
@@ -301,9 +301,9 @@ enum Unlocking {
     Forgetting,
 }
 
-impl Unlock {
+impl ForceUnlock {
     pub fn new(key: RecordKey, invocation: String, deadline: i64) -> Self {
-        Self { key, invocation, deadline, found: None, doing: Unlocking::Starting }
+        Self { key, invocation, deadline, found: None, doing: ForceUnlocking::Starting }
     }
 
     /// Returns the lock, if it is there and can be read. A lock that cannot be read is broken as well: that
@@ -327,38 +327,40 @@ impl Unlock {
     fn fencing(self, next: Next<FenceOff>) -> Next<Self> {
         let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
         match next {
-            Next::Go(fence, effects) => Next::Go(Self { doing: Unlocking::Fencing(fence), ..self }, effects),
-            Next::End(Ok(())) => self.on(Unlocking::Deleting, Effect::DeleteLock { etag }),
+            Next::Go(fence, effects) => {
+                Next::Go(Self { doing: ForceUnlocking::Fencing(fence), ..self }, effects)
+            }
+            Next::End(Ok(())) => self.on(ForceUnlocking::Deleting, Effect::DeleteLock { etag }),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
 
-    fn on(self, doing: Unlocking, effect: Effect) -> Next<Self> {
+    fn on(self, doing: ForceUnlocking, effect: Effect) -> Next<Self> {
         Next::go(Self { doing, ..self }, effect)
     }
 }
 
-impl Machine for Unlock {
+impl Machine for ForceUnlock {
     type Output = Option<Broken>;
 
     fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == Unlocking::Starting {
+        if self.doing == ForceUnlocking::Starting {
             let read_lock = Effect::ReadLock(self.key.clone());
-            return self.on(Unlocking::ReadingLock, read_lock);
+            return self.on(ForceUnlocking::ReadingLock, read_lock);
         }
-        if let Unlocking::Fencing(fence) = self.doing.clone() {
+        if let ForceUnlocking::Fencing(fence) = self.doing.clone() {
             return self.fencing(fence.step(now, replies));
         }
         match (self.doing.clone(), only(replies)) {
-            (Unlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),
-            (Unlocking::ReadingLock, Reply::Lock(Some(found))) => {
+            (ForceUnlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),
+            (ForceUnlocking::ReadingLock, Reply::Lock(Some(found))) => {
                 self.found = Some(found);
                 match self.lock().and_then(Lock::execution).map(str::to_owned) {
-                    Some(execution) => self.on(Unlocking::Asking, Effect::AskExecution(execution)),
+                    Some(execution) => self.on(ForceUnlocking::Asking, Effect::AskExecution(execution)),
                     None => self.fence(now),
                 }
             }
-            (Unlocking::Asking, Reply::Execution(liveness)) => match self.lock() {
+            (ForceUnlocking::Asking, Reply::Execution(liveness)) => match self.lock() {
                 Some(lock) if liveness == Liveness::Ended || is_given_up(lock, liveness, now) => {
                     self.fence(now)
                 }
@@ -368,15 +370,15 @@ impl Machine for Unlock {
                 ),
                 None => Next::failed(out_of_step()),
             },
-            (Unlocking::Deleting, Reply::Written(Some(_))) => {
-                self.on(Unlocking::Forgetting, Effect::ForgetLocks)
+            (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
+                self.on(ForceUnlocking::Forgetting, Effect::ForgetLocks)
             }
-            (Unlocking::Deleting, Reply::Written(None)) => {
+            (ForceUnlocking::Deleting, Reply::Written(None)) => {
                 let message = format!("the lock of {} changed hands just now", self.key);
                 let hint = "check who holds it now, and try again";
                 Next::failed(Error::new(Code::StateConflict, message).hint(hint))
             }
-            (Unlocking::Forgetting, Reply::Done) => Next::End(Ok(Some(self.broken()))),
+            (ForceUnlocking::Forgetting, Reply::Done) => Next::End(Ok(Some(self.broken()))),
             (_, reply) => Next::unexpected(reply),
         }
     }

@@ -336,7 +336,7 @@ fn deploys_that_end_early() {
     );
     assert_eq!(run.outcome.error.as_deref(), Some("StackHasActiveImportsError"));
 
-    // An error that no `Catch` inside a Map handles ends the whole run, and every lock is released.
+    // An error that no `Catch` inside a Map handles ends the whole run, and every lock is removed.
     let run = deploy(
         json!({"levels": two, "script": {"provision apply": [{"status": null}]}}),
         &format!(
@@ -406,7 +406,7 @@ fn deploys_of_several_stacks() {
                "provision apply Mail": [{"deletes": 1}], "resolve Jobs": holding, "users": {"Jobs": ["Edge"]}}),
         &format!(
             "{HEAD}, What has it found?, Deploy stacks [Db: {failing}; Mail: {cleaned}; Web: Not started; Jobs: {held}; \
-             Edge: Not started], {ANY_HELD}, Clean up stacks [Jobs: {HOLD_BACK}], {ALL_STARTED}, Release, {BAD}"
+             Edge: Not started], {ANY_HELD}, Clean up stacks [Jobs: {HOLD_BACK}], {ALL_STARTED}, Unlock, {BAD}"
         ),
     );
     assert_eq!(run.outcome.status, "FAILED");
@@ -452,7 +452,7 @@ fn deploys_of_several_stacks() {
     );
     assert_eq!(run.outcomes(), "Net deletesPending, Db deletesPending, Web deployed");
 
-    // Two stacks fail. The run reports the first error, although the locks could not be released either.
+    // Two stacks fail. The run reports the first error, although the locks could not be removed either.
     let run = deploy(
         "Db, Mail; Web Db, Jobs Mail",
         json!({"provision apply Db": [failed("first")], "provision apply Jobs": [failed("second")],
@@ -460,7 +460,7 @@ fn deploys_of_several_stacks() {
         &format!(
             "{HEAD}, What has it found?, Deploy stacks [Db: {failing}; Mail: {committed}; Web: Not started; \
              Jobs: {failing}], {ANY_HELD}, \
-             Release, {BAD}"
+             Unlock, {BAD}"
         ),
     );
     assert_eq!(run.outcome.cause_json()["message"], "first");
@@ -495,7 +495,7 @@ fn turns_and_unchanged_stacks() {
     assert_eq!(run.outcomes(), "Db unchanged, Web unchanged");
     let script = json!({"resolve prepare": [{"unchanged": [unchanged("Db"), unchanged("Web")]}]});
     let run =
-        deploy("Db; Web Db", script, &format!("Release unchanged stacks, Deploy stacks, {ANY_HELD}, {GOOD}"));
+        deploy("Db; Web Db", script, &format!("Unlock unchanged stacks, Deploy stacks, {ANY_HELD}, {GOOD}"));
     assert_eq!(run.outcomes(), "Db unchanged, Web unchanged");
 
     // An unchanged stack counts as cleaned up, and the stack after it waits for the one before it.
@@ -505,7 +505,7 @@ fn turns_and_unchanged_stacks() {
         json!({"resolve prepare": [{"unchanged": [unchanged("Db"), unchanged("Mail")], "needs": needs}],
                "resolve Net": [{"held": true}], "users": {"Net": ["Db"]}}),
         &format!(
-            "Release unchanged stacks, Deploy stacks [Net: {}; Jobs: {COMMITTED}; Web: {COMMITTED}], {ANY_HELD}, \
+            "Unlock unchanged stacks, Deploy stacks [Net: {}; Jobs: {COMMITTED}; Web: {COMMITTED}], {ANY_HELD}, \
              Clean up stacks [Net: {CLEAN_UP}], {ALL_STARTED}, {GOOD}",
             held()
         ),
@@ -628,7 +628,7 @@ fn destroys() {
         json!({"provision cleanUp Web": [failed("m")]}),
         &format!(
             "{head}, Destroy stacks [Web: Resolve, Scan references, Clean up, Cleaned up?, Abort stack, Stack failed; Jobs: {gone}; \
-             Db: Not started; Mail: {gone}; Net: Not started], {ALL_STARTED}, Release, {bad}"
+             Db: Not started; Mail: {gone}; Net: Not started], {ALL_STARTED}, Unlock, {bad}"
         ),
     );
     assert_eq!(

@@ -52,7 +52,7 @@ impl UnfinishedState {
     }
 }
 
-/// Which changes are written to a stack's records before its lock is released.
+/// Which changes are written to a stack's records before it is unlocked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
     /// Only the changes in the journal, because the stack was not started.
