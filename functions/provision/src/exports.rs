@@ -13,9 +13,9 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
 use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::steps::clean_up::{self, Released, take_back_held, withdraw_held};
+use cdkd_core::run::steps::clean_up::{self, HeldExportsWithdrawn, take_back_held, withdraw_held};
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 
@@ -35,18 +35,18 @@ impl Exports<'_> {
     pub async fn withdraw_held(&self, stack: &StackRef, held: &[String]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
-        if held.is_empty() || documents.own_of::<Released>(key).await?.is_some() {
+        if held.is_empty() || documents.own_of::<HeldExportsWithdrawn>(key).await?.is_some() {
             return Ok(());
         }
-        self.withdraw(held, clean_up::release(key, held), Vec::new()).await?;
-        documents.write_of(stack, &Released { execution: run.execution.clone() }).await.map(drop)
+        self.withdraw(held, clean_up::withdrawal_of_held(key, held), Vec::new()).await?;
+        documents.write_of(stack, &HeldExportsWithdrawn { execution: run.execution.clone() }).await.map(drop)
     }
 
     /// Withdraws the exports that name the resource of a step. Fails while a stack outside of the run holds it.
     pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
         let inside = neighbours.iter().chain([key]).cloned().collect();
-        let intent = clean_up::release_replaced(key, step, &self.record.borrow());
+        let intent = clean_up::withdrawal_of_replaced(key, step, &self.record.borrow());
         self.withdraw(&step.exports, intent, inside).await?;
         Box::pin(self.retract(&step.exports)).await
     }
@@ -59,7 +59,7 @@ impl Exports<'_> {
             records: Mutex::new(&mut records),
             others: EstateEffects::new(&self.session.invocation),
         };
-        drive(&withdrawal, Handshake::new(vec![intent], inside, ReleasedExports::new())).await.map(drop)
+        drive(&withdrawal, Handshake::new(vec![intent], inside, DroppedExports::new())).await.map(drop)
     }
 }
 

@@ -10,7 +10,7 @@ use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::macros::KnownValues;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::{ReleasedExports, lock_of};
+use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::Run;
@@ -149,7 +149,7 @@ async fn import(
     reads: &Reads,
 ) -> Result<Imported> {
     let view = View::before_task(invocation, run, &input.options);
-    let imported = view.import(key, reads, &PlannedStacks::default(), &ReleasedExports::new()).await;
+    let imported = view.import(key, reads, &PlannedStacks::default(), &DroppedExports::new()).await;
     imported.map_err(|error| {
         error.hint("a `TemplateURL` needs this value before any stack is deployed, so deploy its stack first")
     })

@@ -13,7 +13,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::planning::intent::{
@@ -34,7 +34,7 @@ pub(crate) async fn run_handshake(
     stack: &StackRef,
     planned: &Planned,
     inside: Vec<RecordKey>,
-    released: ReleasedExports,
+    dropped: DroppedExports,
     staged: &PlannedStacks,
 ) -> Result<(HandshakeResult, StackRef)> {
     let mut intent = planned.intent();
@@ -43,7 +43,7 @@ pub(crate) async fn run_handshake(
     let result = Session::work_on(invocation, run, stack, async |session| {
         let participant = Participant::open(session, stack, Some(planned)).await?;
         let effects = HandshakeEffects::new(invocation, vec![participant]);
-        let result = drive(&effects, Handshake::new(vec![intent], inside, released)).await;
+        let result = drive(&effects, Handshake::new(vec![intent], inside, dropped)).await;
         // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
         // leads to the records of new nested stacks.
         if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }

@@ -4,7 +4,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::input::moves::MoveResources;
 use cdkd_core::plan::Plan;
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::resource_types::facts;
@@ -107,12 +107,8 @@ async fn move_equal(
 
 /// Returns the exports that the search for moves treats as removed. There are none, because a removed export may be retired and so
 /// stay. The final plans refuse imports of those that do not stay.
-fn released(planned_stacks: &PlannedStacks) -> ReleasedExports {
-    if Safeguard::MovesReadRetiredExports.is_on() {
-        ReleasedExports::new()
-    } else {
-        planned_stacks.released()
-    }
+fn dropped(planned_stacks: &PlannedStacks) -> DroppedExports {
+    if Safeguard::MovesReadRetiredExports.is_on() { DroppedExports::new() } else { planned_stacks.dropped() }
 }
 
 /// Looks up what a stack reads. Returns `None` for a follower whose output is gone, because the plan leaves it alone.
@@ -120,9 +116,9 @@ async fn import(
     view: &View<'_>,
     stack: &UnplannedStack,
     planned_stacks: &PlannedStacks,
-    released: &ReleasedExports,
+    dropped: &DroppedExports,
 ) -> Result<Option<Imported>> {
-    match view.import(stack.key(), &stack.reads(), planned_stacks, released).await {
+    match view.import(stack.key(), &stack.reads(), planned_stacks, dropped).await {
         Err(error) if stack.reason() == StackReason::Follower && error.code() == Code::OutputNotFound => {
             Ok(None)
         }
@@ -138,10 +134,10 @@ async fn newcomers(
     mover: &Mover,
 ) -> Result<Vec<Newcomer>> {
     let mut planned_stacks = planned_stacks(stacks)?;
-    let released = released(&planned_stacks);
+    let dropped = dropped(&planned_stacks);
     let mut newcomers = Vec::new();
     for stack in stacks {
-        let Some(imported) = import(view, stack, &planned_stacks, &released).await? else { continue };
+        let Some(imported) = import(view, stack, &planned_stacks, &dropped).await? else { continue };
         let evaluate = || mover.evaluate(stack, &imported);
         let (new, listings) =
             invocation.lookups.evaluate(&stack.key().region, &stack.stack.lookups, evaluate).await?;
@@ -156,10 +152,10 @@ async fn newcomers(
 /// Returns the plans of the stacks that can be planned. The final plans report what is wrong with the others.
 async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
     let mut planned_stacks = planned_stacks(stacks)?;
-    let released = released(&planned_stacks);
+    let dropped = dropped(&planned_stacks);
     let mut plans = Vec::new();
     for stack in stacks {
-        let Some(imported) = import(view, stack, &planned_stacks, &released).await? else { continue };
+        let Some(imported) = import(view, stack, &planned_stacks, &dropped).await? else { continue };
         match read::plan(invocation, stack, &imported).await {
             Ok(planned) => {
                 for (path, part) in &planned.parts {

@@ -65,7 +65,7 @@ async fn plan_stacks<'c>(
     let mut planner = RunPlanner::new(config, moves, planned_stacks, retired);
     for stack in stacks {
         let imported =
-            view.import(stack.key(), &stack.reads(), &planner.planned_stacks, &planner.released).await;
+            view.import(stack.key(), &stack.reads(), &planner.planned_stacks, &planner.dropped).await;
         let outcome = match imported {
             Ok(mut imported) => {
                 planner.note_retired(stack.key(), &mut imported);

@@ -8,7 +8,7 @@ use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::release::Release;
@@ -74,7 +74,7 @@ pub(crate) async fn deploy(
         moves: plan.moves.decided,
         watched_since,
         locks: invocation.runs.documents(run).known_locks(),
-        ..Prepared::new(&run.execution, &plan.released, prepared)
+        ..Prepared::new(&run.execution, &plan.dropped, prepared)
     };
     let documents = invocation.runs.documents(&known);
     let listed = async {
@@ -156,7 +156,7 @@ pub(crate) async fn destroy(
                 part.takes = ExportLoss::Nothing;
             }
         }
-        let handshake = Handshake::new(parts, keys.iter().cloned(), ReleasedExports::new());
+        let handshake = Handshake::new(parts, keys.iter().cloned(), DroppedExports::new());
         drive(&HandshakeEffects::new(invocation, participants), handshake).await
     });
     let of = results
@@ -164,7 +164,7 @@ pub(crate) async fn destroy(
         .into_iter()
         .map(|result| PreparedStack { warnings: result.warnings, ..PreparedStack::default() });
     let prepared =
-        Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
+        Prepared::new(&run.execution, &DroppedExports::new(), keys.iter().map(id).zip(of).collect());
     let documents = invocation.runs.documents(run);
     let count = Some(moves.len()).filter(|count| *count > 0);
     let run = documents.write(&Prepared { locks: documents.known_locks(), moves, ..prepared }).await?;

@@ -3,7 +3,7 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::Result;
-use cdkd_core::references::export_state::{ReleasedExports, lock_of};
+use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::planning::retirement::{self, Candidate};
 use cdkd_core::run::steps::resolve::UnplannedStack;
@@ -16,8 +16,8 @@ pub(crate) async fn decide(
     is_asked: bool,
     planned_stacks: &PlannedStacks,
     stacks: &mut [UnplannedStack],
-) -> Result<ReleasedExports> {
-    let released = planned_stacks.released();
+) -> Result<DroppedExports> {
+    let dropped = planned_stacks.dropped();
     let mut candidates = Vec::new();
     for stack in &*stacks {
         let key = stack.key();
@@ -26,7 +26,7 @@ pub(crate) async fn decide(
         let may_stay = |name: &String| {
             (is_asked || before.contains_key(name)) && !planned_stacks.will_export(&key.region, name)
         };
-        let given_up = released.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name));
+        let given_up = dropped.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name));
         let names: Vec<String> = given_up.map(|(_, name)| name.clone()).collect();
         let mut candidate = Candidate::new(key, stack.reads().exports.into_keys());
         if !names.is_empty() {
@@ -42,5 +42,5 @@ pub(crate) async fn decide(
     let is_retired = |(owner, name): &(_, String)| {
         stacks.iter().any(|stack| *stack.key() == lock_of(owner) && stack.retire.contains_key(name))
     };
-    Ok(released.into_iter().filter(is_retired).collect())
+    Ok(dropped.into_iter().filter(is_retired).collect())
 }

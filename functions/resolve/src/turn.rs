@@ -2,7 +2,7 @@
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
@@ -30,13 +30,13 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
     let prepared = prepared.as_deref();
     documents.recall_locks().await;
-    let mut released = prepared.map(Prepared::released).unwrap_or_default();
+    let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
     let mut of_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
     let watched = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
     let staged =
         if watched { staged(invocation, run, &config, stack).await? } else { PlannedStacks::default() };
     let mut deployment =
-        Box::pin(plan(invocation, run, stack, &config, &of_stack, &staged, &released)).await?;
+        Box::pin(plan(invocation, run, stack, &config, &of_stack, &staged, &dropped)).await?;
     let mut release = None;
     if prepared.is_some() {
         of_stack.enforce(&mut deployment)?;
@@ -46,8 +46,8 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         (deployment, of_stack) = Box::pin(judge_alone(invocation, plan)).await?;
     }
     let Deployment { stack: unplanned, mut planned } = deployment;
-    planned.note_arriving_exports(&released);
-    released.extend(planned.released());
+    planned.note_arriving_exports(&dropped);
+    dropped.extend(planned.dropped());
     planned.hold(of_stack);
     let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
@@ -55,7 +55,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         stacks.retain(|key| prepared.is_none_or(|prepared| !prepared.of(key).unchanged));
         let result;
         (result, stack) =
-            intent::run_handshake(invocation, run, &stack, &planned, stacks, released, &staged).await?;
+            intent::run_handshake(invocation, run, &stack, &planned, stacks, dropped, &staged).await?;
         planned.plan.warnings.extend(result.warnings);
         planned.plan.replaced = result.replaced;
         if let Some(untraced) = result.untraced {
@@ -106,14 +106,14 @@ async fn plan(
     config: &RunConfig,
     prepared: &PreparedStack,
     staged: &PlannedStacks,
-    released: &ReleasedExports,
+    dropped: &DroppedExports,
 ) -> Result<Deployment> {
     let mut stack = Box::pin(read::stack(invocation, run, stack, config, Lookups::default())).await?;
     stack.recreate.clone_from(&prepared.recreate);
     stack.retire.clone_from(&prepared.retire);
     // The producers in this run have been applied by now, so no planned values are needed.
     let view = View::of_run(invocation, run, config.deploy()?);
-    let imported = view.import(stack.key(), &stack.reads(), staged, released).await?;
+    let imported = view.import(stack.key(), &stack.reads(), staged, dropped).await?;
     let planned = read::plan(invocation, &stack, &imported).await?;
     Ok(Deployment { stack, planned })
 }

@@ -155,11 +155,11 @@ where
                 Some(record) if Some(record.etag()) == unless => Seen::NotModified,
                 Some(record) => Seen::Now(Box::new((**record).clone())),
             }),
-            Effect::CheckOwners { own, names, released } => {
+            Effect::CheckOwners { own, names, dropped } => {
                 let extracts: Vec<_> =
                     world.records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
                 let records = extracts.iter().map(|(key, extract)| (*key, extract));
-                conflicts(&own, &names, &released, records).map_or_else(Reply::Failed, |()| Reply::Done)
+                conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
             // The stacks of these scenes have no resources.
             Effect::FindDependents { .. } => Reply::Dependents(Dependents::default()),

@@ -7,7 +7,7 @@ use cdkd_core::protocol::handshake::{ExportLoss, Handshake, StackIntent};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::lock::{Acquire, ForceUnlock, Hold, Unlock};
 use cdkd_core::protocol::step::Machine;
-use cdkd_core::references::export_state::{ReleasedExports, claim, publish, withdraw, withdraw_all};
+use cdkd_core::references::export_state::{DroppedExports, claim, publish, withdraw, withdraw_all};
 use cdkd_core::references::exports::{Published, Why, Withdrawal};
 use cdkd_core::references::imported::ImportSource;
 use cdkd_core::references::imports::{Reads, Save, record_imports};
@@ -365,7 +365,7 @@ fn consumer(world: &World) -> Handshake {
         exports: vec![("X".into(), json!("value-of-X"))],
     };
     let part = StackIntent { sources: vec![source], ..part("C", takes(Vec::new())) };
-    Handshake::new(vec![part], [key("C")], ReleasedExports::new())
+    Handshake::new(vec![part], [key("C")], DroppedExports::new())
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn e22_in_no_order_of_their_requests_do_both_pass() {
     let gone = Withdrawal { name: "X".into(), why: Why::NotExported };
     let sides: [(ExportLoss, Edit); 2] = [(ExportLoss::All, goes), (takes(vec![gone]), takes_x)];
     for (what, intent) in sides {
-        let handshake = Handshake::new(vec![part("P", what)], [key("P")], ReleasedExports::new());
+        let handshake = Handshake::new(vec![part("P", what)], [key("P")], DroppedExports::new());
         let producing = Worker::new("P", &start, handshake, intent);
         let consuming = Worker::new("C", &start, consumer(&start), imports);
         let mut imported = 0;
@@ -413,7 +413,7 @@ fn e22_a_look_before_the_intent_would_let_both_pass() {
     let mut start = world();
     put_record(&mut start, "P", producer("P", &["X"]));
     let look_only = Worker::new("C", &start, consumer(&start), nothing);
-    let handshake = Handshake::new(vec![part("P", ExportLoss::All)], [key("P")], ReleasedExports::new());
+    let handshake = Handshake::new(vec![part("P", ExportLoss::All)], [key("P")], DroppedExports::new());
     let producing = Worker::new("P", &start, handshake, goes);
     let mut both = 0;
     in_every_order(&start, &look_only, &producing, &mut |_, look_only, producing| {
@@ -457,7 +457,7 @@ fn e4_of_two_that_claim_a_name_at_most_one_has_it() {
     let claiming = |stack: &str| {
         let part =
             StackIntent { claims: vec![(key(stack), vec!["N".into()])], ..part(stack, takes(Vec::new())) };
-        Worker::new(stack, &start, Handshake::new(vec![part], [key(stack)], ReleasedExports::new()), claims)
+        Worker::new(stack, &start, Handshake::new(vec![part], [key(stack)], DroppedExports::new()), claims)
     };
     let mut one = 0;
     let mut none = 0;
@@ -481,7 +481,7 @@ fn e27_consumers_that_go_with_their_producer_do_not_block() {
     imports(&mut inside);
     put_record(&mut start, "C", inside);
     let handshake = |run: Vec<&str>| {
-        Handshake::new(vec![part("P", ExportLoss::All)], run.into_iter().map(key), ReleasedExports::new())
+        Handshake::new(vec![part("P", ExportLoss::All)], run.into_iter().map(key), DroppedExports::new())
     };
     for (run, passes) in [(vec!["P"], false), (vec!["P", "C"], true)] {
         let mut world = start.clone();

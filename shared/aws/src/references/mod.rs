@@ -19,7 +19,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::references::dependents::{self, Dependents};
-use cdkd_core::references::export_state::{self, ReleasedExports};
+use cdkd_core::references::export_state::{self, DroppedExports};
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::imported::{Foreign, Imported};
 use cdkd_core::references::index::{Index, IndexEntry};
@@ -75,9 +75,9 @@ impl EffectHandler for EstateEffects<'_> {
                 Effect::ReadRecord { key, unless } => {
                     Reply::Record(invocation.state.other_records().read_if_changed(&key, unless).await?)
                 }
-                Effect::CheckOwners { own, names, released } => {
+                Effect::CheckOwners { own, names, dropped } => {
                     let _turn = self.turn.lock().await;
-                    self.view.check_claims(&own, &names, &released).await?;
+                    self.view.check_claims(&own, &names, &dropped).await?;
                     Reply::Done
                 }
                 Effect::Scan { producer, exports } => {
@@ -169,13 +169,13 @@ impl<'a> View<'a> {
     /// index names the producer of an export, and the producer's record has the value. If the index does not
     /// help, all records of the region are searched (rules E19, E32, E33, E37).
     ///
-    /// `released` are exports that stacks of this run take away (rule E29).
+    /// `dropped` are exports that stacks of this run take away (rule E29).
     pub async fn import(
         &self,
         own: &RecordKey,
         reads: &template::Reads,
         planned_stacks: &PlannedStacks,
-        released: &ReleasedExports,
+        dropped: &DroppedExports,
     ) -> Result<Imported> {
         let mut imported = Imported { may_change: planned_stacks.may_change(), ..Imported::default() };
         let mut recorded = IndexMap::new();
@@ -193,7 +193,7 @@ impl<'a> View<'a> {
             }
         }
         if !recorded.is_empty() {
-            self.import_exports(own, &recorded, released, &mut imported).await?;
+            self.import_exports(own, &recorded, dropped, &mut imported).await?;
         }
         let mut outputs = Vec::new();
         let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
@@ -393,11 +393,11 @@ impl<'a> View<'a> {
         &self,
         own: &RecordKey,
         names: &IndexMap<&str, &Vec<cdkd_core::error::TemplateLocation>>,
-        released: &ReleasedExports,
+        dropped: &DroppedExports,
         imported: &mut Imported,
     ) -> Result<()> {
         let index = self.index(&own.region).await?;
-        let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), released.clone());
+        let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), dropped.clone());
         let producers = resolver.producers();
         self.load(producers.iter().cloned().collect()).await;
         for key in &producers {
@@ -580,7 +580,7 @@ impl<'a> View<'a> {
         &self,
         own: &RecordKey,
         names: &[String],
-        released: &ReleasedExports,
+        dropped: &DroppedExports,
     ) -> Result<()> {
         if names.is_empty() {
             return Ok(());
@@ -590,6 +590,6 @@ impl<'a> View<'a> {
             .iter()
             .map(|(key, record)| Ok((key, record.map_err(Clone::clone)?)))
             .collect::<Result<_>>()?;
-        export_state::conflicts(own, names, released, readable)
+        export_state::conflicts(own, names, dropped, readable)
     }
 }

@@ -108,7 +108,7 @@ fn the_documents_of_runs_open_whole() {
     check::<run::documents::assets::StackAssets>();
     check::<run::documents::assets::UnpublishedAssets>();
     check::<run::steps::begin::Begun>();
-    check::<run::steps::clean_up::Released>();
+    check::<run::steps::clean_up::HeldExportsWithdrawn>();
     check::<run::documents::config::RunConfig>();
     check::<run::steps::finish::Ended>();
     check::<run::steps::finish::RunResult>();

@@ -9,7 +9,7 @@ use crate::error::{Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::references::dependents::{Dependents, UntracedValue};
 use crate::references::export_state::{
-    Producer, ReleasedExports, check_producer_lock, lock_of, recheck_export,
+    DroppedExports, Producer, check_producer_lock, lock_of, recheck_export,
 };
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::imported::ImportSource;
@@ -71,7 +71,7 @@ pub struct Handshake {
     /// The stacks of the run. They may import what is taken away, because they are destroyed as well or get
     /// the new values.
     inside: BTreeSet<RecordKey>,
-    released: ReleasedExports,
+    dropped: DroppedExports,
     /// The stacks whose records contain the intent.
     written: Vec<RecordKey>,
     doing: Doing,
@@ -103,10 +103,10 @@ impl Handshake {
     pub fn new(
         parts: Vec<StackIntent>,
         inside: impl IntoIterator<Item = RecordKey>,
-        released: ReleasedExports,
+        dropped: DroppedExports,
     ) -> Self {
         let inside = inside.into_iter().collect();
-        Self { parts, inside, released, written: Vec::new(), doing: Doing::Starting }
+        Self { parts, inside, dropped, written: Vec::new(), doing: Doing::Starting }
     }
 
     fn on(mut self, doing: Doing, effects: Vec<Effect>, now: i64) -> Next<Self> {
@@ -202,7 +202,7 @@ impl Handshake {
         let check = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
             own: own.clone(),
             names: names.clone(),
-            released: self.released.clone(),
+            dropped: self.dropped.clone(),
         };
         let effects = claims.map(check).collect();
         self.on(Doing::CheckingOwners, effects, now)

@@ -12,7 +12,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::provider::{Intent, Progress, ProviderResult};
 use crate::references::dependents::Dependents;
-use crate::references::export_state::ReleasedExports;
+use crate::references::export_state::DroppedExports;
 use crate::references::removed::RemovedResources;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
@@ -82,7 +82,7 @@ pub enum Effect {
     ReadRecord { key: RecordKey, unless: Option<String> },
     /// Checks in all records of the region that no other stack owns one of the names
     /// ([`crate::references::export_state::conflicts`]). The response is [`Reply::Done`], or the refusal.
-    CheckOwners { own: RecordKey, names: Vec<String>, released: ReleasedExports },
+    CheckOwners { own: RecordKey, names: Vec<String>, dropped: DroppedExports },
     /// Looks for consumers of a stack, or of some of its exports: lists all records, then reads the locks,
     /// then the records. This does not happen at a single moment, but it sees all that was written before it
     /// began. The response is [`Reply::Scanned`].

@@ -199,7 +199,7 @@ pub fn unclaim(record: &mut Record) {
 }
 
 /// Exports that stacks of this run give up, so that other stacks of the run may take the names (rule E29).
-pub type ReleasedExports = BTreeSet<(RecordKey, String)>;
+pub type DroppedExports = BTreeSet<(RecordKey, String)>;
 
 /// Checks that no other stack of the region owns one of the names. A stack owns what it exports or claims,
 /// and also what it withdraws, because that run may still be refused.
@@ -209,7 +209,7 @@ pub type ReleasedExports = BTreeSet<(RecordKey, String)>;
 pub fn conflicts<'r>(
     own: &RecordKey,
     names: &[String],
-    released: &ReleasedExports,
+    dropped: &DroppedExports,
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
     let mut taken: Vec<(String, &RecordKey, bool)> = Vec::new();
@@ -218,7 +218,7 @@ pub fn conflicts<'r>(
             continue;
         }
         for name in names {
-            if record.owns(name) && !released.contains(&(key.clone(), name.clone())) {
+            if record.owns(name) && !dropped.contains(&(key.clone(), name.clone())) {
                 let claimed = !record.exports.contains_key(name) && record.claims.contains(name);
                 taken.push((name.clone(), key, claimed));
             }
@@ -478,8 +478,8 @@ mod tests {
             record
         };
         let far = RecordKey::parse("P1", "eu-west-1").unwrap();
-        let gives_up: ReleasedExports = [(key("P1"), "X".to_owned())].into();
-        let none = ReleasedExports::new();
+        let gives_up: DroppedExports = [(key("P1"), "X".to_owned())].into();
+        let none = DroppedExports::new();
         let table = vec![
             (key("P1"), producer("P1", &["X"]), &none, Some("`X` is exported by P1 (us-east-1)")),
             (key("P1"), claimed, &none, Some("`X` is claimed by P1 (us-east-1)")),
@@ -492,8 +492,8 @@ mod tests {
             // E29: `P1` gives the name up in the same run.
             (key("P1"), producer("P1", &["X"]), &gives_up, None),
         ];
-        for (owner, record, released, expected) in table {
-            let result = conflicts(&key("P2"), &names, released, [(&owner, &RecordReferences::of(&record))]);
+        for (owner, record, dropped, expected) in table {
+            let result = conflicts(&key("P2"), &names, dropped, [(&owner, &RecordReferences::of(&record))]);
             match expected {
                 None => assert_eq!(result, Ok(())),
                 Some(part) => {
@@ -631,7 +631,7 @@ mod tests {
             let c = key("C");
             self.consumer_at = match (self.consumer_at, self.read.clone()) {
                 (0, _) => {
-                    let mut resolver = resolve::Resolver::new(&c, ["X"], None, ReleasedExports::new());
+                    let mut resolver = resolve::Resolver::new(&c, ["X"], None, DroppedExports::new());
                     let extract = self.producer.as_ref().map(RecordReferences::of);
                     resolver.scan(extract.iter().map(|record| (&p, Ok(record)))).unwrap();
                     self.read = resolver

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::export_state::{ReleasedExports, is_within};
+use super::export_state::{DroppedExports, is_within};
 use super::exports::{OutputEntries, OutputEntry, Published};
 use super::resolve::{FoundValue, missing_output};
 use super::{abridged, origins};
@@ -26,7 +26,7 @@ struct Member {
     key: RecordKey,
     /// The names that the stack will export.
     names: BTreeSet<String>,
-    released: BTreeSet<String>,
+    dropped: BTreeSet<String>,
     /// Where the values on record come from.
     origins: Provenances,
     plan: Planned,
@@ -65,9 +65,9 @@ impl PlannedStacks {
         let owned =
             |record: &Record| record.importable().into_iter().map(|(name, _)| name).chain(record.claims());
         let exported: BTreeSet<String> = before.into_iter().flat_map(owned).collect();
-        let released = exported.difference(&names).cloned().collect();
+        let dropped = exported.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
-        self.stacks.push(Member { key: key.clone(), names, released, origins, plan: Planned::NotYet });
+        self.stacks.push(Member { key: key.clone(), names, dropped, origins, plan: Planned::NotYet });
     }
 
     /// Adds a stack that is [applied and not published](crate::run::steps::stage).
@@ -75,7 +75,7 @@ impl PlannedStacks {
         self.stacks.push(Member {
             key,
             names: published.export_names.iter().cloned().collect(),
-            released: BTreeSet::new(),
+            dropped: BTreeSet::new(),
             origins: published.origins.clone(),
             plan: Planned::Staged(published),
         });
@@ -98,10 +98,10 @@ impl PlannedStacks {
     }
 
     /// Returns the exports that stacks of the run take away.
-    pub fn released(&self) -> ReleasedExports {
+    pub fn dropped(&self) -> DroppedExports {
         let of = |member: &Member| {
             let key = member.key.clone();
-            member.released.clone().into_iter().map(move |name| (key.clone(), name))
+            member.dropped.clone().into_iter().map(move |name| (key.clone(), name))
         };
         self.stacks.iter().flat_map(of).collect()
     }
@@ -265,7 +265,7 @@ mod tests {
     #[test]
     fn e29_what_the_run_gives_up_and_who_has_it_then() {
         let mut run = planned_stacks(&[("P1", &["X", "Y"], &["Y=y"]), ("P2", &[], &["X=x"])]);
-        assert_eq!(run.released(), [(key("P1"), "X".to_owned())].into());
+        assert_eq!(run.dropped(), [(key("P1"), "X".to_owned())].into());
         assert_eq!(run.check(), Ok(()));
         // `P2` is not planned yet, so the records decide.
         assert_eq!(run.export(&key("C"), "X"), None);
@@ -275,12 +275,12 @@ mod tests {
         assert_eq!(run.export(&key("C"), "X"), Some(Ahead::Value(value)));
         // Two stacks may also swap their exports.
         let swap = planned_stacks(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
-        assert_eq!((swap.check(), swap.released().len()), (Ok(()), 2));
+        assert_eq!((swap.check(), swap.dropped().len()), (Ok(()), 2));
         // Every output of a record below version 9 can be imported. A new stack has nothing to give up.
         let mut old = PlannedStacks::default();
         old.add(&key("P"), Some(&record_of(8, "P", json!({"outputs": {"A": 1, "B": 2}}))), ["B"]);
         old.add(&key("N"), None, ["A"]);
-        assert_eq!(old.released(), [(key("P"), "A".to_owned())].into());
+        assert_eq!(old.dropped(), [(key("P"), "A".to_owned())].into());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::export_state::ReleasedExports;
+use super::export_state::DroppedExports;
 use super::extract::{RecordReferences, digest};
 use super::index::{Index, Rank, precedence};
 use super::{origins, quoted};
@@ -108,7 +108,7 @@ impl FoundValue {
 #[derive(Clone, Debug)]
 pub struct Resolver {
     own: RecordKey,
-    released: ReleasedExports,
+    dropped: DroppedExports,
     names: IndexMap<String, State>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
     exported: BTreeSet<String>,
@@ -135,27 +135,27 @@ enum State {
 }
 
 impl Resolver {
-    /// Looks up the `names` that the stack `own` imports in the index. Exports in `released` do not count:
+    /// Looks up the `names` that the stack `own` imports in the index. Exports in `dropped` do not count:
     /// stacks of this run take them away, and another one may export the name (rule E29).
     pub fn new<'n>(
         own: &RecordKey,
         names: impl IntoIterator<Item = &'n str>,
         index: Option<&Index>,
-        released: ReleasedExports,
+        dropped: DroppedExports,
     ) -> Self {
         let hit = |name: &str| {
             let entry = index?.lookup(name)?;
             // A stack imports only from other stacks, and only from its own region (rule E32).
             let served = entry.producer != *own
                 && entry.producer.region == own.region
-                && !released.contains(&(entry.producer.clone(), name.to_owned()));
+                && !dropped.contains(&(entry.producer.clone(), name.to_owned()));
             served.then_some(State::Hit { producer: entry.producer, value: entry.value })
         };
         let names =
             names.into_iter().map(|name| (name.to_owned(), hit(name).unwrap_or(State::Miss))).collect();
         Self {
             own: own.clone(),
-            released,
+            dropped,
             names,
             exported: BTreeSet::new(),
             unpublished: BTreeMap::new(),
@@ -233,7 +233,7 @@ impl Resolver {
                     self.own_names.insert(name.clone());
                     continue;
                 }
-                if self.released.contains(&(key.clone(), name.clone())) {
+                if self.dropped.contains(&(key.clone(), name.clone())) {
                     continue;
                 }
                 let rank = precedence(key, record, name);
@@ -304,7 +304,7 @@ impl Resolver {
                 .hint(format!("`{stack}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack"));
         }
         let gives_up = |(key, given): &&(RecordKey, String)| given == name && key.region == *region;
-        if let Some((key, _)) = self.released.iter().find(gives_up) {
+        if let Some((key, _)) = self.dropped.iter().find(gives_up) {
             let message = format!(
                 "{stack} imports `{name}`, which {key} no longer exports once this run has deployed it"
             );
@@ -426,7 +426,7 @@ mod tests {
     }
 
     fn resolver(names: &[&str], index: &Index) -> Resolver {
-        Resolver::new(&key("C"), names.iter().copied(), Some(index), ReleasedExports::new())
+        Resolver::new(&key("C"), names.iter().copied(), Some(index), DroppedExports::new())
     }
 
     #[test]
@@ -524,8 +524,8 @@ mod tests {
     #[test]
     fn e29_an_export_that_moves_within_the_run_is_its_new_owners() {
         let index = index(&[("X", "P1", json!("value-of-X"))]);
-        let released: ReleasedExports = [(key("P1"), "X".to_owned())].into();
-        let mut resolver = Resolver::new(&key("C"), ["X"], Some(&index), released);
+        let dropped: DroppedExports = [(key("P1"), "X".to_owned())].into();
+        let mut resolver = Resolver::new(&key("C"), ["X"], Some(&index), dropped);
         assert!(resolver.producers().is_empty());
         scan(&mut resolver, &[(key("P1"), producer("P1", &["X"])), (key("P2"), producer("P2", &["X"]))])
             .unwrap();
@@ -534,8 +534,8 @@ mod tests {
 
     #[test]
     fn e29_an_export_that_the_run_takes_away_and_nobody_provides_is_told() {
-        let released: ReleasedExports = [(key("P1"), "X".to_owned())].into();
-        let mut resolver = Resolver::new(&key("C"), ["X"], None, released);
+        let dropped: DroppedExports = [(key("P1"), "X".to_owned())].into();
+        let mut resolver = Resolver::new(&key("C"), ["X"], None, dropped);
         scan(&mut resolver, &[(key("P1"), producer("P1", &["X"]))]).unwrap();
         let error = resolver.not_found(resolver.absent()[0]);
         assert_eq!(error.code(), Code::ExportNotFound);
@@ -591,7 +591,7 @@ mod tests {
         assert_eq!(error.code(), Code::ExportScanIncomplete);
         assert!(error.message().contains("whether Q (us-east-1) exports `X`"), "{error}");
         // If no name is missing, no record is needed.
-        let mut none = Resolver::new(&key("C"), [], None, ReleasedExports::new());
+        let mut none = Resolver::new(&key("C"), [], None, DroppedExports::new());
         assert_eq!(none.scan([(&q, Err(&broken))]), Ok(()));
     }
 

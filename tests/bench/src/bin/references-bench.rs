@@ -14,7 +14,7 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_bench::records::{self, AT_ONCE, OUTPUTS, PRODUCERS, REGION, export, key, producer_of};
 use cdkd_bench::{resident, told};
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::references::{extract, index};
 use cdkd_core::template::Reads;
@@ -89,8 +89,7 @@ impl Bench {
         let exports: IndexMap<String, Vec<_>> = names.map(|name| (name, Vec::new())).collect();
         let reads = Reads { exports, ..Reads::default() };
         let view = View::new(&self.invocation);
-        let imported =
-            view.import(&own, &reads, &PlannedStacks::default(), &ReleasedExports::default()).await;
+        let imported = view.import(&own, &reads, &PlannedStacks::default(), &DroppedExports::default()).await;
         let imported = imported.map_err(|error| told(&error))?;
         let sources = imported.sources();
         let values: usize = sources.iter().map(|source| source.exports.len()).sum();

@@ -20,7 +20,7 @@ use cdkd_core::protocol::journal::{Entry, Journal};
 use cdkd_core::protocol::lock::Acquire;
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::provider::Open;
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::run::StackRef;
 use cdkd_core::run::planning::intent::destroy_intent;
@@ -108,7 +108,7 @@ enum Step {
     /// Completes or removes the resource state of the nested stack.
     Nested,
     /// Withdraws the exports that were held.
-    Release,
+    WithdrawHeld,
     CleanUp,
     Commit,
     CloseUnfinished,
@@ -150,7 +150,7 @@ impl Group {
             Self::Withdraw => &[E, Intent, L],
             Self::Apply => &[E, Step::Recover, Apply, N, S, L],
             Self::Publish => &[E, Step::Publish, S, L],
-            Self::CleanUp => &[E, Step::Release, Step::Recover, CleanUp, N, S, L],
+            Self::CleanUp => &[E, Step::WithdrawHeld, Step::Recover, CleanUp, N, S, L],
             Self::Commit => &[E, Commit, S, C],
             Self::Abort => &[E, CloseUnfinished, S, C],
         }
@@ -162,7 +162,7 @@ impl Group {
 enum CleanUpState {
     Due,
     /// `released.json` exists: the exports that were held are withdrawn.
-    Released,
+    Withdrawn,
     /// The next run does the clean-up, because another stack has failed.
     HeldBack,
 }
@@ -515,8 +515,8 @@ impl Run {
                     plan.untraced = looked.untraced.unwrap_or_else(|| plan.untraced.clone());
                 }
             }
-            (Some(Step::Release), Output::Looked(_)) => {
-                self.part_mut().clean_up = CleanUpState::Released;
+            (Some(Step::WithdrawHeld), Output::Looked(_)) => {
+                self.part_mut().clean_up = CleanUpState::Withdrawn;
             }
             // The step goes on with the next call, if there is one.
             (Some(Step::Recover | Step::Apply | Step::CleanUp), Output::Called(_)) => return,
@@ -561,17 +561,17 @@ impl Run {
                 let intent =
                     part.planned.as_ref().map_or_else(|| self.destroy_intent(), |planned| planned.intent());
                 let inside = self.parts.iter().map(|part| part.key.clone()).collect::<Vec<_>>();
-                let handshake = Handshake::new(vec![intent], inside, ReleasedExports::new());
+                let handshake = Handshake::new(vec![intent], inside, DroppedExports::new());
                 self.start(&handshake, world, switched);
             }
-            Some(Step::Release) => {
+            Some(Step::WithdrawHeld) => {
                 let held = self.held();
-                let released = self.part().clean_up == CleanUpState::Released;
-                if held.is_empty() || released || switched == Some(Rule::HeldWithdrawn) {
+                let is_withdrawn = self.part().clean_up == CleanUpState::Withdrawn;
+                if held.is_empty() || is_withdrawn || switched == Some(Rule::HeldWithdrawn) {
                     return self.go_on(world, switched);
                 }
-                let intent = clean_up::release(self.key(), &held);
-                let handshake = Handshake::new(vec![intent], [], ReleasedExports::new());
+                let intent = clean_up::withdrawal_of_held(self.key(), &held);
+                let handshake = Handshake::new(vec![intent], [], DroppedExports::new());
                 self.start(&handshake, world, switched);
             }
             Some(Step::Recover) => match self.memory.open.pop() {

@@ -333,7 +333,7 @@ impl Run {
 
     pub(super) fn write_intent(&mut self, switched: Option<Rule>) {
         let off = |rule: Rule| switched == Some(rule);
-        if self.step() == Some(RunStep::Release) {
+        if self.step() == Some(RunStep::WithdrawHeld) {
             let held = self.held();
             return withdraw_held(self.records_mut(), &held);
         }
@@ -369,7 +369,7 @@ impl Run {
 
     /// Restores the records as they were found, after a refusal.
     pub(super) fn take_back(&mut self) {
-        if self.step() == Some(RunStep::Release) {
+        if self.step() == Some(RunStep::WithdrawHeld) {
             let held = self.held();
             return take_back_held(self.records_mut(), &held);
         }

@@ -94,14 +94,14 @@ impl Run {
                 Some(record) if Some(record.etag()) == unless => Seen::NotModified,
                 Some(record) => Seen::Now(Box::new((**record).clone())),
             }),
-            Effect::CheckOwners { own, names, released } => {
+            Effect::CheckOwners { own, names, dropped } => {
                 if off(Rule::OwnersLooked) {
                     return Some(Reply::Done);
                 }
                 let extracts: Vec<_> =
                     world.records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
                 let records = extracts.iter().map(|(key, extract)| (*key, extract));
-                conflicts(&own, &names, &released, records).map_or_else(Reply::Failed, |()| Reply::Done)
+                conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
             Effect::Scan { producer, exports } => {
                 let records = self.scan(world, off(Rule::Scan))?;

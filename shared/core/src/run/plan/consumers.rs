@@ -70,7 +70,7 @@ impl RunPlan<'_> {
         for (key, record) in around.records.iter().filter(|(key, _)| key.region == own.region) {
             records.push((*key, record.map_err(Clone::clone)?));
         }
-        export_state::conflicts(own, names, &self.released, records)
+        export_state::conflicts(own, names, &self.dropped, records)
     }
 
     /// Refuses a plan that takes a name or a resource away from other stacks. Those of the run get their turn first, unless they keep a

@@ -44,7 +44,7 @@ use crate::name::{Account, RecordKey};
 use crate::plan::Plan;
 use crate::protocol::handshake::StackIntent;
 use crate::references::edges::{Edge, EdgeKind, Edges};
-use crate::references::export_state::{ReleasedExports, lock_of};
+use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::imports::Reads;
 use crate::state::Record;
 use crate::state::tree::key_of;
@@ -97,7 +97,7 @@ pub struct RunPlan<'c> {
     pub edges: Edges,
     pub moves: Moves,
     /// The exports that stacks of the run give up, so that others of the run may use the names (rule E29).
-    pub released: ReleasedExports,
+    pub dropped: DroppedExports,
     /// The followers that are not deployed, each with a warning if it keeps an old value. They count as stacks outside of the run.
     pub left_alone: BTreeMap<RecordKey, Option<String>>,
     keys: BTreeSet<RecordKey>,
@@ -141,7 +141,7 @@ impl<'c> RunPlan<'c> {
             stacks,
             edges,
             moves,
-            released: ReleasedExports::new(),
+            dropped: DroppedExports::new(),
             left_alone: BTreeMap::new(),
             keys,
         };

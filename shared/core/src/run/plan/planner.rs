@@ -6,7 +6,7 @@ use super::{Deployment, Paths, RunPlan, StackPlan, StackReason, Work};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::references::export_state::ReleasedExports;
+use crate::references::export_state::DroppedExports;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
 use crate::run::documents::config::RunConfig;
@@ -23,8 +23,8 @@ pub struct RunPlanner<'c> {
     /// What the stacks will publish, as far as they are planned.
     pub planned_stacks: PlannedStacks,
     /// The exports that stacks of the run take away.
-    pub released: ReleasedExports,
-    retired: ReleasedExports,
+    pub dropped: DroppedExports,
+    retired: DroppedExports,
     certainty: Certainty,
     /// Whether an export or a resource goes that other stacks may have.
     takes_away: bool,
@@ -38,15 +38,15 @@ impl<'c> RunPlanner<'c> {
         config: &'c RunConfig,
         moves: Moves,
         planned_stacks: PlannedStacks,
-        retired: ReleasedExports,
+        retired: DroppedExports,
     ) -> Self {
-        let released = &planned_stacks.released() - &retired;
+        let dropped = &planned_stacks.dropped() - &retired;
         Self {
             config,
             moves,
             planned_stacks,
-            takes_away: !released.is_empty(),
-            released,
+            takes_away: !dropped.is_empty(),
+            dropped,
             retired,
             certainty: Certainty::new(&config.stacks()),
             planned: Vec::new(),
@@ -103,7 +103,7 @@ impl<'c> RunPlanner<'c> {
         mut paths: BTreeMap<RecordKey, Paths>,
         digests: &BTreeMap<RecordKey, Digest>,
     ) -> Result<RunPlan<'c>> {
-        let Self { config, moves, released, planned, left_alone, .. } = self;
+        let Self { config, moves, dropped, planned, left_alone, .. } = self;
         let deployments =
             Error::collect(planned).map_err(|error| with_offer(error, moves.offered.first()))?;
         let keys: Vec<RecordKey> =
@@ -118,16 +118,16 @@ impl<'c> RunPlanner<'c> {
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }
         let plan = RunPlan::new(config, config.deploy()?.guards.clone(), stacks, moves);
-        Ok(RunPlan { released, left_alone, ..plan })
+        Ok(RunPlan { dropped, left_alone, ..plan })
     }
 }
 
 impl<'c> RunPlan<'c> {
     /// Returns the plan of a run with a single stack that has not been prepared. It has neither moves nor guards.
     pub fn of_one(config: &'c RunConfig, deployment: Deployment) -> Self {
-        let released = deployment.planned.released();
+        let dropped = deployment.planned.dropped();
         let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
-        Self { released, ..Self::new(config, super::Guards::default(), vec![stack], Moves::default()) }
+        Self { dropped, ..Self::new(config, super::Guards::default(), vec![stack], Moves::default()) }
     }
 
     pub fn into_deployments(self) -> impl Iterator<Item = Deployment> {

@@ -142,7 +142,7 @@ fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
     for of in stacks.iter().flat_map(|stack| stack.names().unwrap()) {
         planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
     }
-    let mut planner = RunPlanner::new(config, Moves::default(), planned_stacks, ReleasedExports::new());
+    let mut planner = RunPlanner::new(config, Moves::default(), planned_stacks, DroppedExports::new());
     for stack in stacks {
         let outcome =
             read_outputs(&stack, &planner.planned_stacks).and_then(|imported| stack.plan(&imported));

@@ -3,7 +3,7 @@
 use crate::error::{Code, Error, Result};
 use crate::plan::Plan;
 use crate::plan::provenance::fingerprint;
-use crate::references::export_state::{ReleasedExports, lock_of};
+use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::exports::OutputEntry;
 use crate::references::origins;
 use crate::references::proxy::{self, ProxyPlan};
@@ -60,14 +60,14 @@ impl UnplannedStack {
 
 impl Planned {
     /// Notes which exports of the proxy stack come from other stacks of the run. CloudFormation allows one owner for a name.
-    pub fn note_arriving_exports(&mut self, released: &ReleasedExports) {
+    pub fn note_arriving_exports(&mut self, dropped: &DroppedExports) {
         let key = &self.plan.key;
         let Some(proxy) = self.plan.proxy.as_mut().filter(|proxy| proxy.settings.exports) else { return };
         let is_exported = |name: &str| {
             self.parts.values().any(|part| part.listing.export_names().any(|export| export == name))
         };
         let of_others =
-            released.iter().filter(|(owner, _)| owner.region == key.region && lock_of(owner) != *key);
+            dropped.iter().filter(|(owner, _)| owner.region == key.region && lock_of(owner) != *key);
         proxy.arriving = of_others.map(|(_, name)| name.clone()).filter(|name| is_exported(name)).collect();
     }
 }

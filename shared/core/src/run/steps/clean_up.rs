@@ -21,20 +21,20 @@ use crate::state::stack_records::StackRecords;
 /// The document `released.json` of a stack. It says that the held exports are withdrawn and nobody imports
 /// them. Deletes may have begun since, so a later slice must not restore these exports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Released {
+pub struct HeldExportsWithdrawn {
     pub execution: String,
 }
 
-document!(Released, "released.json", execution);
+document!(HeldExportsWithdrawn, "released.json", execution);
 
 /// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
 /// stacks of the run count like all others.
-pub fn release(key: &RecordKey, held: &[String]) -> StackIntent {
+pub fn withdrawal_of_held(key: &RecordKey, held: &[String]) -> StackIntent {
     withdrawal(key, held, &Why::NotExported, RemovedResources::default())
 }
 
 /// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
-pub fn release_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
+pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
     let removed = RemovedResources::of_steps([step], record);
     withdrawal(key, &step.exports, &Why::Names(step.logical_id.clone()), removed)
 }
@@ -109,7 +109,9 @@ mod tests {
         assert_eq!(records.record.export_names(), ["Kept"]);
         take_back_held(&mut records, &held);
         assert_eq!(records.record.importable().len(), before.importable().len());
-        let ExportLoss::Some { lost, .. } = release(&key("P"), &held).takes else { panic!("not all") };
+        let ExportLoss::Some { lost, .. } = withdrawal_of_held(&key("P"), &held).takes else {
+            panic!("not all")
+        };
         assert_eq!(lost, [Withdrawal { name: "Held".into(), why: Why::NotExported }]);
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
-use crate::references::export_state::ReleasedExports;
+use crate::references::export_state::DroppedExports;
 use crate::references::exports::{Difference, Why};
 use crate::references::scan::{Consumer, Scan};
 use crate::run::plan::{Bound, Deployment, ReviewedPermissions};
@@ -20,7 +20,8 @@ use crate::state::Record;
 pub struct Prepared {
     pub execution: String,
     /// The exports that stacks of the run give up, so that others of the run may use the names (rule E29).
-    pub released: Vec<ReleasedExport>,
+    #[serde(rename = "released")]
+    pub dropped: Vec<DroppedExport>,
     /// The results for the stacks, by their ids. A stack without held exports and warnings may be missing.
     pub stacks: BTreeMap<String, PreparedStack>,
     /// The moves to make before the first stack is deployed.
@@ -40,7 +41,7 @@ pub struct Prepared {
 document!(Prepared, "prepared.json", execution);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReleasedExport {
+pub struct DroppedExport {
     pub stack: StackName,
     pub region: Region,
     pub export: String,
@@ -93,15 +94,15 @@ impl PreparedStack {
 }
 
 impl Prepared {
-    pub fn new(execution: &str, released: &ReleasedExports, stacks: BTreeMap<String, PreparedStack>) -> Self {
-        let released = released.iter().map(|(key, export)| ReleasedExport {
+    pub fn new(execution: &str, dropped: &DroppedExports, stacks: BTreeMap<String, PreparedStack>) -> Self {
+        let dropped = dropped.iter().map(|(key, export)| DroppedExport {
             stack: key.stack.clone(),
             region: key.region.clone(),
             export: export.clone(),
         });
         Self {
             execution: execution.to_owned(),
-            released: released.collect(),
+            dropped: dropped.collect(),
             stacks,
             moves: Vec::new(),
             locks: Vec::new(),
@@ -110,9 +111,9 @@ impl Prepared {
         }
     }
 
-    pub fn released(&self) -> ReleasedExports {
-        let released = self.released.iter();
-        released
+    pub fn dropped(&self) -> DroppedExports {
+        let dropped = self.dropped.iter();
+        dropped
             .map(|stack| (RecordKey::new(stack.stack.clone(), stack.region.clone()), stack.export.clone()))
             .collect()
     }
@@ -171,15 +172,15 @@ mod tests {
     fn what_is_prepared_is_read_back() {
         let held =
             PreparedStack { held: vec!["X".into()], warnings: vec!["w".into()], ..PreparedStack::default() };
-        let released: ReleasedExports = [(key("P"), "X".to_owned())].into();
+        let dropped: DroppedExports = [(key("P"), "X".to_owned())].into();
         let stacks: BTreeMap<_, _> = [(order::id(&key("P")), held.clone())].into();
-        let prepared = Prepared::new("e", &released, stacks);
+        let prepared = Prepared::new("e", &dropped, stacks);
         assert_eq!(
             json!(prepared)["released"],
             json!([{"stack": "P", "region": "us-east-1", "export": "X"}])
         );
         assert_eq!(serde_json::from_value::<Prepared>(json!(prepared)).unwrap(), prepared);
-        assert_eq!((prepared.released(), prepared.of(&key("P"))), (released, held));
+        assert_eq!((prepared.dropped(), prepared.of(&key("P"))), (dropped, held));
         assert_eq!(prepared.of(&key("Other")), PreparedStack::default());
     }
 

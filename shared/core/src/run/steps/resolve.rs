@@ -16,7 +16,7 @@ use crate::plan::undone_creates::UndoneCreates;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
-use crate::references::export_state::{self, ReleasedExports};
+use crate::references::export_state::{self, DroppedExports};
 use crate::references::exports::{self, Difference, OutputEntries, References, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
@@ -668,7 +668,7 @@ impl Planned {
 
     /// Returns the exports that stacks of the tree give up, so that others of it may use the names
     /// (rule E29).
-    pub fn released(&self) -> ReleasedExports {
+    pub fn dropped(&self) -> DroppedExports {
         let of = |(path, part): (&String, &StackChanges)| {
             let key = key_of(&self.plan.key, path);
             let withdrawn = part.difference.withdrawn.iter();
@@ -783,7 +783,7 @@ mod tests {
         let changes = StackChanges { difference, ..StackChanges::default() };
         let mut planned =
             Planned::new(Plan::new(&key("P")), [(String::new(), changes)].into(), &Record::new(&key("P")));
-        assert_eq!(planned.released().len(), 2);
+        assert_eq!(planned.dropped().len(), 2);
         planned.hold(PreparedStack {
             held: vec!["Held".into()],
             warnings: vec!["w".into()],
