@@ -35,7 +35,7 @@ Parameters:
     Type: String
     Default: ""
     Description: >-
-      Prefix of the keys of these files, with a trailing slash. Every release needs a new prefix, because CloudFormation
+      Prefix of the keys of these files, with a trailing slash. Every version of cdkd needs a new prefix, because CloudFormation
       updates a function only if the key of its code changes
     AllowedPattern: "^$|^.*/$"
   Architecture:

@@ -131,7 +131,7 @@ impl Source for Folder<'_> {
     }
 }
 
-/// The codes with which an assembly may be refused: for a type or an asset that this release does not
+/// The codes with which an assembly may be refused: for a type or an asset that this version of cdkd does not
 /// support, for errors of the app itself, or for a template that CloudFormation refuses too.
 const REFUSALS: &[Code] = &[
     Code::AssemblyHasErrors,

@@ -45,7 +45,8 @@ enum Command {
     Permissions(permissions::Arguments),
     /// Checks references, drift and patches against recordings of real resources
     Recordings(recordings::Arguments),
-    /// Installs cdkd on an emulator from the archive of a release, from its npm packages and with `cargo install --git`, and deploys an app
+    /// Installs cdkd on an emulator from the archive of a published version, from its npm packages and with
+    /// `cargo install --git`, and deploys an app
     TryRelease,
     /// Deploys and destroys applications on an emulator, and shows which came through
     Apps(apps::Arguments),

@@ -1,11 +1,11 @@
-//! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a release.
+//! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a published version.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, process};
 
-use cdkd_build::{Architecture, Package, release_archive, samples, workspace};
+use cdkd_build::{Architecture, Package, distribution_archive, samples, workspace};
 use cdkd_test_support::{Archive, LocalAws, Options};
 
 pub fn run() -> Result<(), String> {
@@ -17,7 +17,9 @@ pub fn run() -> Result<(), String> {
     let package = workspace::target().join("package");
     Package::release(Architecture::OF_HOST)?.write(&package)?;
     samples::write(&package)?;
-    workspace::run(Command::new("tar").arg("-xzf").arg(release_archive(&package)?).current_dir(&folder))?;
+    workspace::run(
+        Command::new("tar").arg("-xzf").arg(distribution_archive(&package)?).current_dir(&folder),
+    )?;
     install_and_deploy(&folder.join("cdkdctl/cdkdctl"), &[], &folder)?;
 
     println!("== From the npm packages");

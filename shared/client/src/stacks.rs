@@ -343,7 +343,7 @@ fn of_listing(
         let record = records.get(&key.state(prefix));
         let lock = records.get(&key.lock(prefix));
         let changed = record.or(lock).copied().unwrap_or_default();
-        // Earlier releases of cdkd write neither a history nor a failure marker. For their stacks, a deploy has failed if the
+        // Earlier versions of cdkd write neither a history nor a failure marker. For their stacks, a deploy has failed if the
         // attempted template is not older than the record.
         let attempted =
             if histories.contains_key(&key) { None } else { templates.get(&key.attempted_template(prefix)) };

@@ -83,7 +83,7 @@ codes! {
     AssemblyHasErrors: Input,
     /// A policy validation plugin has rejected a stack during synthesis.
     PolicyValidationFailed: Input,
-    /// The stack needs a kind of asset that this release does not publish.
+    /// The stack needs a kind of asset that this version of cdkd does not publish.
     UnsupportedAsset: Input,
     /// A value still names the storage from which the assets of the stack were redirected.
     UnrewrittenAssetReference: Input,
@@ -95,7 +95,7 @@ codes! {
     ImageBuildFailed: Input,
     /// The template is not JSON, or does not have the form of a template.
     InvalidTemplate: Input,
-    /// The template uses a function, macro or dynamic reference that this release does not evaluate.
+    /// The template uses a function, macro or dynamic reference that this version of cdkd does not evaluate.
     UnsupportedIntrinsic: Input,
     /// An intrinsic function has arguments that it does not take.
     InvalidIntrinsic: Input,
@@ -129,7 +129,7 @@ codes! {
     ParameterNotFound: Input,
     /// The value is a secret that cannot be read from here, because it belongs to another account or run.
     IntrinsicResolutionRefusalError: Input,
-    /// This release cannot provision a resource of that type.
+    /// This version of cdkd cannot provision a resource of that type.
     UnsupportedResourceType: Input,
     /// A change needs a replacement, which is impossible while the resource keeps its fixed name.
     CustomNamedResourceReplacement: Input,

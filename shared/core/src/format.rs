@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error};
 
-/// A document that outlives the release which has written it.
+/// A document that outlives the version of cdkd which has written it.
 pub trait Format {
-    /// The version that this release writes, and the newest that it reads.
+    /// The format version that cdkd writes, and the newest that it reads.
     const VERSION: u64;
 }
 
 /// Why a document cannot be read.
 #[derive(Debug)]
 pub enum Unreadable {
-    /// A later release has written it in this version.
+    /// A later version of cdkd has written it in this format version.
     Newer(u64),
     Malformed(serde_json::Error),
 }
@@ -25,7 +25,7 @@ impl Unreadable {
         match self {
             Self::Newer(version) => Error::new(
                 Code::UnsupportedStateVersion,
-                format!("{document} has format version {version}, which a later release of cdkd has written"),
+                format!("{document} has format version {version}, which a later version of cdkd has written"),
             )
             .hint("upgrade this installation"),
             // The text of the parser may quote values, so only the place is reported.

@@ -254,7 +254,7 @@ impl RecordKey {
         format!("{}revisions/{digest}.json", self.templates(prefix))
     }
 
-    /// Returns the key under which releases without revisions have kept the deployed template.
+    /// Returns the key under which versions of cdkd without revisions have kept the deployed template.
     pub fn kept_template(&self, prefix: &str) -> String {
         format!("{}template.json", self.templates(prefix))
     }

@@ -38,7 +38,7 @@ fn is_served(world: &World, consumer: &str) -> bool {
     world.queue_lives(&world.held(consumer))
 }
 
-/// Makes the record of a stack one of a release that knows no provenance.
+/// Makes the record of a stack one of a version of cdkd that knows no provenance.
 fn without_provenance(world: &World, stack: &str) {
     let mut record = world.record(stack);
     record

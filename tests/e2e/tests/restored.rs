@@ -283,7 +283,8 @@ fn a_retained_table_that_todays_value_of_a_parameter_does_not_fit_refuses_the_ro
     assert_eq!(world.physical_id("RestoredUnfit", "T"), first);
 }
 
-/// Takes out of the state bucket what releases before the log did not write: the log, the origins, and the lists of resources.
+/// Takes out of the state bucket what versions of cdkd before the log did not write: the log, the origins,
+/// and the lists of resources.
 fn store_as_before_the_log(world: &World) {
     let api = world.aws.api();
     let bucket = world.aws.state_bucket();

@@ -53,8 +53,8 @@ fn revision_key(world: &World, stack: &str) -> String {
     format!("cdkd-templates/cdkd/{stack}/us-east-1/revisions/{}.json", digest.as_str().unwrap())
 }
 
-/// Stores a stack as releases without revisions have: with a template beside each record.
-fn as_of_an_earlier_release(world: &World, stack: &str, templates: &[(&str, &Value)]) {
+/// Stores a stack as versions of cdkd without revisions have: with a template beside each record.
+fn as_of_an_earlier_version(world: &World, stack: &str, templates: &[(&str, &Value)]) {
     world.aws.api().delete_object(world.aws.state_bucket(), &revision_key(world, stack)).unwrap();
     for (name, template) in templates {
         put(world, &format!("cdkd-templates/cdkd/{name}/us-east-1/template.json"), template);
@@ -82,7 +82,7 @@ fn e50_no_revision_undoes_what_the_command_line_tool_has_deployed() {
     };
     overwrite(&world, "Over", |record| record["resources"]["Tool"] = row.clone());
     check("RevisionMismatch");
-    as_of_an_earlier_release(&world, "Over", &[("Over", &template)]);
+    as_of_an_earlier_version(&world, "Over", &[("Over", &template)]);
     check("RevisionMismatch");
     overwrite(&world, "Over", |record| record["version"] = json!(16));
     adopt(&world, &["Over"]).output();
@@ -137,7 +137,7 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
 }
 
 #[test]
-fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
+fn stacks_of_an_earlier_version_follow_and_are_redeployed_and_released() {
     let world = world();
     let child = json!({ "Resources": { "P": setting(&import("Base-arn")) } });
     let root = json!({ "Resources": { "Child": nested("child.json", &json!({})) } });
@@ -145,7 +145,7 @@ fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
     world.deploy(app.file("child.json", child.to_string().as_bytes()));
     let revision = revision_key(&world, "Elder");
     let downgrade =
-        || as_of_an_earlier_release(&world, "Elder", &[("Elder", &root), ("Elder~Child", &child)]);
+        || as_of_an_earlier_version(&world, "Elder", &[("Elder", &root), ("Elder~Child", &child)]);
 
     downgrade();
     follow(&world, queue("Base", "base-two")).output();

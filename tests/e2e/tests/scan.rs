@@ -177,7 +177,7 @@ fn e21_a_scan_reads_what_changed_and_nothing_else() {
     // The same content has the same `ETag`, which the document knows.
     put(&aws, "Stack07", &[], &[]);
     assert_eq!(scan(None), (1, 0));
-    // A document of another release, a broken one and a deleted one count as missing.
+    // A document of another version of cdkd, a broken one and a deleted one count as missing.
     let references = "cdkd/_index/us-east-1/references.json";
     let body = api.get_object(bucket, references).unwrap().unwrap();
     let other = String::from_utf8(body).unwrap().replace("\"extractor\":1", "\"extractor\":2");

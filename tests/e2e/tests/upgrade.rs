@@ -1,4 +1,4 @@
-//! What worked with earlier releases still works.
+//! What worked with earlier versions of cdkd still works.
 
 use cdkd_e2e::{App, Stack, World, setting, world};
 use cdkd_test_support::{ACCOUNT, Options, Package};

@@ -110,8 +110,8 @@ pub enum Action {
     CdkDeploy(StackName),
     /// The cdkd command line tool adds a queue and an export with a secret to a stack, and writes a record.
     ToolDeploy(StackName, ToolRecord),
-    /// All stacks are stored as by a release without provenance and revisions.
-    EarlierRelease,
+    /// All stacks are stored as by a version of cdkd without provenance and revisions.
+    EarlierVersion,
     /// A stack of CloudFormation imports this many of its exports from now on, in the order of their names.
     ImportInCloudFormation(usize),
 }

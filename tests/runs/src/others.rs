@@ -1,4 +1,4 @@
-//! What CloudFormation, the cdkd command line tool and earlier releases do beside cdkd.
+//! What CloudFormation, the cdkd command line tool and earlier versions of cdkd do beside cdkd.
 
 use serde_json::{Map, Value, json};
 
@@ -62,8 +62,8 @@ pub fn import_in_cloudformation(account: &Account, count: usize) {
     }
 }
 
-/// Stores all stacks as releases without provenance and revisions do: with a template beside each record.
-pub fn store_as_earlier_release(account: &Account) {
+/// Stores all stacks as versions of cdkd without provenance and revisions do: with a template beside each record.
+pub fn store_as_earlier_version(account: &Account) {
     let mut s3 = account.s3.borrow_mut();
     for root in STACKS {
         let folder = |name: &str| format!("cdkd-templates/cdkd/{name}/{REGION}/");

@@ -281,10 +281,10 @@ impl Player<'_> {
                 "save-state",
                 json!({ "action": "unlock", "stack": stack, "region": region_of(*stack) }),
             ),
-            Action::EarlierRelease => {
+            Action::EarlierVersion => {
                 if self.checker.is_at_rest() {
-                    others::store_as_earlier_release(self.account);
-                    self.checker.note_earlier_release(self.account);
+                    others::store_as_earlier_version(self.account);
+                    self.checker.note_earlier_version(self.account);
                 }
                 None
             }

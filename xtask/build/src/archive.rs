@@ -1,4 +1,4 @@
-//! The archive of a release: `cdkdctl` for this system, and the package beside it.
+//! The archive of a published version: `cdkdctl` for this system, and the package beside it.
 
 use std::env::consts::{ARCH, EXE_SUFFIX, OS};
 use std::fs;
@@ -9,7 +9,7 @@ use crate::{Result, at, npm_tarballs, workspace};
 
 /// Builds `cdkdctl`, and packs it with the package in a folder. Returns the path of the archive. The npm packages with the
 /// same contents are in `target/npm`.
-pub fn release_archive(package: &Path) -> Result<PathBuf> {
+pub fn distribution_archive(package: &Path) -> Result<PathBuf> {
     let files = cdkd_archive::Archive::of_folder(package)?;
     let mut cargo = workspace::cargo();
     cargo.args(["build", "--profile=command", "--locked", "--package=cdkd-client", "--bin=cdkdctl"]);

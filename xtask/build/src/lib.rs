@@ -14,7 +14,7 @@ pub mod workspace;
 use std::io;
 use std::path::Path;
 
-pub use archive::release_archive;
+pub use archive::distribution_archive;
 pub use lambda::Architecture;
 pub use npm::npm_tarballs;
 pub use package::{BUILT_PROGRAMS, FUNCTIONS, Package, build_tool, local_program, use_release_programs};

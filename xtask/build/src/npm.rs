@@ -1,4 +1,4 @@
-//! The npm packages of a release: a launcher, `cdkdctl` for this system, and the functions. None has a script.
+//! The npm packages of a published version: a launcher, `cdkdctl` for this system, and the functions. None has a script.
 
 use std::env::consts::{ARCH, EXE_SUFFIX, OS};
 use std::path::{Path, PathBuf};

@@ -144,7 +144,7 @@ fn archive(bootstrap: Vec<u8>) -> Result<Vec<u8>> {
 /// The programs for the emulator by name, once they are built.
 static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
 
-/// Builds the programs for the emulator with the profile of a release, and lets this process use those.
+/// Builds the programs for the emulator with Cargo's profile `release`, and lets this process use those.
 pub fn use_release_programs() -> Result<()> {
     if std::env::var_os(BUILT_PROGRAMS).is_none() {
         let programs = ["--package=cdkd-local", "--package=cdkd-client", "--bin=cdkd-local", "--bin=cdkdctl"];

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use lexopt::prelude::*;
 
-use crate::{Architecture, Package, release_archive, samples, workspace};
+use crate::{Architecture, Package, distribution_archive, samples, workspace};
 
 const HELP: &str = "\
 Usage: cargo xtask package [OPTIONS]
@@ -18,7 +18,7 @@ Options:
       --target <TRIPLE>  aarch64-unknown-linux-gnu or x86_64-unknown-linux-gnu; by default the processor of this machine
       --out <DIR>        Folder to write to [default: target/package]
       --samples          Adds the sample apps of `cdkdctl verify`, which downloads `aws-cdk-lib`
-      --archive          Adds them, builds `cdkdctl`, and packs all into the archive and the npm packages of a release
+      --archive          Adds them, builds `cdkdctl`, and packs all into the archive and the npm packages of a published version
       --reuse            Builds no functions, and keeps those that the folder has
   -h, --help             Print help";
 
@@ -79,7 +79,7 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
         samples::write(&out)?;
     }
     if arguments.archive {
-        println!("{}", release_archive(&out)?.display());
+        println!("{}", distribution_archive(&out)?.display());
     }
     Ok(())
 }

@@ -193,7 +193,7 @@ async fn deployed(
     }
     let migrated = begun.migrated();
     let revisions = session.invocation.state.revisions(key);
-    // Nested stacks have templates of their own only from earlier releases and from deploys that have failed.
+    // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
     let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
     let nested = async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let saved = async {

@@ -24,7 +24,7 @@ pub enum Functions {
 
 impl Functions {
     /// Takes the folder that the launcher of the npm package names. Otherwise it looks beside this program, as in the archive of a
-    /// release, then at what cargo has installed, and then in the current folder.
+    /// published version, then at what cargo has installed, and then in the current folder.
     pub fn find() -> Self {
         if let Some(named) = crate::settings::variable("CDKD_PACKAGE") {
             return Self::Built(named.into());
@@ -80,7 +80,7 @@ impl Functions {
 
 pub fn not_built(why: &str) -> Error {
     Error::of(Code::FileUnusable, format!("the functions of cdkd are not built: {why}"))
-        .hint("their build needs git, Rust and Python 3; the archive of a release has them already")
+        .hint("their build needs git, Rust and Python 3; the archive of a published version has them already")
 }
 
 /// Builds the package of a revision. The folder exists only when it is complete.

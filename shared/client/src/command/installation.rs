@@ -132,7 +132,7 @@ impl Install {
     }
 }
 
-/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Releases without this parameter
+/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Versions of cdkd without this parameter
 /// published assets wherever an app wanted them.
 async fn carry_asset_storage(
     client: &Client,

@@ -1,4 +1,4 @@
-//! Makes one result of the runs in several accounts. It works on their JSON, so that `--json` keeps the fields of later releases.
+//! Makes one result of the runs in several accounts. It works on their JSON, so that `--json` keeps the fields of later versions of cdkd.
 
 use cdkd_client::Error;
 use cdkd_core::error::Cause;

@@ -35,7 +35,7 @@ impl StorageInfo {
                 Code::InternalError,
                 format!("the response of `cdkd-bootstrap` cannot be read: {error}"),
             )
-            .hint("use the `cdkdctl` of the release that is installed")
+            .hint("use the `cdkdctl` of the version that is installed")
         })
     }
 }

@@ -46,8 +46,8 @@ impl Format for Observations {
 }
 
 impl Observations {
-    /// Parses the document. A malformed one counts as missing, because the next check makes it anew. One of a later release is
-    /// refused, so that it is not overwritten.
+    /// Parses the document. A malformed one counts as missing, because the next check makes it anew. One of a
+    /// later version of cdkd is refused, so that it is not overwritten.
     pub fn parse(body: &[u8]) -> Result<Self> {
         match format::read(body) {
             Err(Unreadable::Malformed(_)) => Ok(Self::default()),

@@ -1,4 +1,4 @@
-//! Every stored document opens whole as the release a69c20f has written it. Its fixtures must never change.
+//! Every stored document opens whole as the commit a69c20f has written it. Its fixtures must never change.
 
 use serde_json::{Value, json};
 
@@ -148,7 +148,7 @@ fn every_kind_of_journal_entry_opens_whole_and_keeps_its_first_field() {
 }
 
 #[test]
-fn a_document_of_a_later_release_is_refused() {
+fn a_document_of_a_later_version_is_refused() {
     let body = json!({ "formatVersion": 2, "entries": [], "expiresAt": 0, "resources": {}, "marks": {} })
         .to_string()
         .into_bytes();

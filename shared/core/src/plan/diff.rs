@@ -39,8 +39,9 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     Cow::Owned(before)
 }
 
-/// Returns the properties on record, of which earlier releases have left spellings such as `"True"` unconverted. Such a property is
-/// sent once more, because a direct call may have read it as false. A create-only one is converted, so that nothing is replaced.
+/// Returns the properties on record, of which earlier versions of cdkd have left spellings such as `"True"`
+/// unconverted. Such a property is sent once more, because a direct call may have read it as false. A
+/// create-only one is converted, so that nothing is replaced.
 fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
     let recorded = state.properties();
     let has_other_spelling = |text: &str| {

@@ -171,7 +171,7 @@ pub struct Step {
     pub is_exposed: bool,
 }
 
-/// Reads the policy of a step. Plans of earlier releases may have one that only another tool knows, which retains.
+/// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.
 fn stored_policy<'de, D: serde::Deserializer<'de>>(
     from: D,
 ) -> std::result::Result<Option<DeletionPolicy>, D::Error> {

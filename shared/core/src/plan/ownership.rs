@@ -25,7 +25,7 @@ pub enum Ownership {
 }
 
 impl Remnant {
-    /// Reads the resource state of a pending delete. Releases that noted no proof gave a remnant no attributes, and a
+    /// Reads the resource state of a pending delete. Versions of cdkd that noted no proof gave a remnant no attributes, and a
     /// part no properties.
     pub fn of(state: &ResourceState) -> Option<Self> {
         let type_name = state.resource_type();

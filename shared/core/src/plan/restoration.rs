@@ -45,7 +45,7 @@ pub fn release_of(record: &Record) -> Option<ReleasedResources> {
         let listed = deploy.resources.into_iter();
         return listed.map(|(id, identity)| Some((id, identity.as_str()?.to_owned()))).collect();
     }
-    // An earlier release of cdkd has published it. What a failed deploy has replaced since would be waiting for its delete.
+    // An earlier version of cdkd has published it. What a failed deploy has replaced since would be waiting for its delete.
     let is_at_rest = record.pending_states().next().is_none() && !record.has_unfinished_moves();
     let is_earlier = |id: &str| record.view(id).is_some_and(|state| state.origin().is_none());
     is_at_rest.then(|| {
@@ -86,7 +86,7 @@ impl<'e> Earlier<'e> {
         }
     }
 
-    /// Whether its state says which properties it has. An input, or an entry of an earlier release of cdkd, gives only its id.
+    /// Whether its state says which properties it has. An input, or an entry of an earlier version of cdkd, gives only its id.
     pub fn has_properties(self) -> bool {
         matches!(self, Self::Pending(..)) || self.state().provisioned_by().is_some()
     }

@@ -65,7 +65,7 @@ pub fn outdated(record: &Record) -> impl Iterator<Item = &str> {
     record.resources().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
-/// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier release has made, does not.
+/// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
 pub fn knows_sources(state: &ResourceState) -> bool {
     !state.own().source_digest.is_absent() && state.own().code_digest.as_str() != Some(UNKNOWN)
 }

@@ -144,8 +144,7 @@ pub fn check_service_only(type_name: &str, desired: &Node, remains: bool) -> Res
         };
     }
     if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
-        let hint =
-            "check the spelling, or deploy this stack with CloudFormation until a later release knows it";
+        let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
         return refuse(&property, "it does not know this property", hint);
     }
     match properties.iter().find(|(_, value)| !value.secrets().is_empty()) {

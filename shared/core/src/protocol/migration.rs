@@ -1,4 +1,4 @@
-//! Reads the open calls in journals of earlier releases, which do not name their providers.
+//! Reads the open calls in journals of earlier versions of cdkd, which do not name their providers.
 
 use serde_json::json;
 
@@ -11,7 +11,8 @@ use crate::services::{self, Operation, deletes};
 use crate::state::{Change, ResourceState};
 use crate::value::Node;
 
-/// Returns the provider of an open call. A journal of a release that names none gets the one that this release has used.
+/// Returns the provider of an open call. If the journal names none, it is the one that the version of cdkd
+/// which wrote the journal has used.
 pub(crate) fn provider_of_open_call(
     routing: &Routing,
     open: &mut Open,

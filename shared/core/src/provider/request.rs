@@ -41,7 +41,7 @@ pub struct Intent {
     /// The changes of the record if the call fails after it may have changed something.
     #[serde(default)]
     pub otherwise: Vec<Change>,
-    /// Who carries out the call. Journals of earlier releases do not say.
+    /// Who carries out the call. Journals of earlier versions of cdkd do not say.
     pub provider: Option<ProviderKind>,
     /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
     /// It is empty if the read has found nothing by other properties, so that any identifier is new.

@@ -243,7 +243,7 @@ impl<'s> Search<'s> {
             return None;
         }
         let is_listed = |names: &[String]| names.iter().any(|name| name == export);
-        // Extracts of earlier releases have only the names of withdrawn and earlier values.
+        // Extracts of earlier versions of cdkd have only the names of withdrawn and earlier values.
         let lacks_values = is_listed(&exporter.record.superseded) && earlier.is_empty()
             || is_listed(&exporter.record.withdrawing) && current.is_none();
         let mut is_unknown = match held.value {

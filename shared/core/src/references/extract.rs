@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_this_release_did_not_write_is_none() {
+    fn what_this_version_did_not_write_is_none() {
         let mut references = References::default();
         references.set(&key("P"), "e", &RecordReferences::of(&producer("P", &["A"])));
         let bytes = references.to_bytes(&region(), 0);

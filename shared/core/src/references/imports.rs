@@ -163,7 +163,7 @@ fn merge_output_reads(record: &mut Record, now: &Reads, replace: bool) {
 }
 
 /// Adds `now` to a list, or replaces the list by it. Known entries keep their place and the fields that this
-/// release does not know, so that an unchanged list stays the same. New ones follow in the order of their names.
+/// version of cdkd does not know, so that an unchanged list stays the same. New ones follow in the order of their names.
 fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, replace: bool) {
     let mut missing: BTreeSet<&E> = now.iter().collect();
     let mut list: Vec<Value> = record.raw_reads::<E>();

@@ -10,7 +10,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::value::same;
 
-/// The version of the index that this release writes, and the only one that it reads.
+/// The format version of the index that cdkd writes, and the only one that it reads.
 pub const INDEX_VERSION: u64 = 1;
 
 /// Returns the key of the index in the state bucket: `{prefix}/_index/{region}/exports.json`.
@@ -18,7 +18,7 @@ pub fn place(prefix: &str, region: &Region) -> String {
     format!("{prefix}/_index/{region}/exports.json")
 }
 
-/// The index of a region. Fields that this release does not know are kept.
+/// The index of a region. Fields that this version of cdkd does not know are kept.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Index {
     region: Region,

@@ -23,7 +23,7 @@ pub fn values(record: &Record) -> Vec<(String, Value)> {
     record.importable().into_iter().chain(record.withdrawing()).chain(earlier).collect()
 }
 
-/// Whether a record has a value without saying where it comes from, as those of earlier releases and other tools do.
+/// Whether a record has a value without saying where it comes from, as those of earlier versions of cdkd and other tools do.
 pub fn lacks_any(record: &Record) -> bool {
     values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }

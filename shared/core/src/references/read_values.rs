@@ -10,7 +10,7 @@ use super::extract::digest;
 use super::imports::Reads;
 use crate::state::{CURRENT_VERSION, CfnOutputRead, OutputRead, ReadValues, Record};
 
-/// Stands for a value that was read by a release or a tool that does not note values.
+/// Stands for a value that was read by a version of cdkd or a tool that does not note values.
 const UNKNOWN: &str = "unknown";
 
 /// Stands for the name of every output of a stack.
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_an_earlier_release_stays_unknown_until_a_deploy_is_applied() {
+    fn a_value_of_an_earlier_version_stays_unknown_until_a_deploy_is_applied() {
         let mut record = Record::new(&RecordKey::parse("Front", "us-east-1").unwrap());
         let earlier = Reads { output_reads: [read()].into(), ..Reads::default() };
         record_imports(&mut record, &earlier, Save::RolledBack);

@@ -225,7 +225,8 @@ pub(crate) mod tests {
     use crate::references::extract::RecordReferences;
     use crate::state::Record;
 
-    /// Returns what a stack reads that has a value of the output `Name` of another one. Without a value, an earlier release has read it.
+    /// Returns what a stack reads that has a value of the output `Name` of another one. Without a value, an
+    /// earlier version of cdkd has read it.
     pub(crate) fn reading(source: &str, value: Option<&str>) -> Reads {
         let read = OutputRead {
             source_stack: source.into(),

@@ -1,7 +1,7 @@
 //! The log has a [release](crate::run::documents::release) for each run that has set out to change a stack. Unlike the
 //! [histories](super::history) of the stacks, it outlives them.
 //!
-//! One listing returns the log and the histories. A run of an earlier release of cdkd is only in the histories.
+//! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 

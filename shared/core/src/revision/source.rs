@@ -26,7 +26,8 @@ pub struct RevisionSource {
 enum Kind {
     /// The record names the revision, and only cdkd has changed the stack since.
     Stored(Digest),
-    /// An earlier release may have deployed the stack last. It has kept the settings in the record, and a template beside each record.
+    /// An earlier version of cdkd may have deployed the stack last. It has kept the settings in the record,
+    /// and a template beside each record.
     KeptTemplates {
         settings: Box<Revision>,
         paths: Vec<String>,
@@ -49,7 +50,7 @@ impl RevisionSource {
         Self { key: key.clone(), prefix: prefix.to_owned(), kind: Kind::of(&records.into_iter().collect()) }
     }
 
-    /// Whether the revision is a document of its own, and is not put together from what an earlier release has kept.
+    /// Whether the revision is a document of its own, and is not put together from what an earlier version of cdkd has kept.
     pub const fn is_stored(&self) -> bool {
         matches!(self.kind, Kind::Stored(_))
     }

@@ -38,8 +38,8 @@ struct Bucket {
 }
 
 impl Bucket {
-    /// Returns a stack as an earlier release has deployed it.
-    fn of_earlier_release() -> Self {
+    /// Returns a stack as an earlier version of cdkd has deployed it.
+    fn of_earlier_version() -> Self {
         let mut bucket = Self::default();
         bucket.change(|records| {
             records.record.put_resource("Child", ResourceState::new(NESTED, "arn:child"));
@@ -52,7 +52,7 @@ impl Bucket {
     }
 
     fn deployed() -> Self {
-        let mut bucket = Self::of_earlier_release();
+        let mut bucket = Self::of_earlier_version();
         let EncodedRevision { digest, body } = revision().encode();
         bucket.objects.insert(key().revision("cdkd", &digest), body);
         let records = bucket.change(|records| records.switch_to(digest));
@@ -144,7 +144,7 @@ fn e50_a_revision_does_not_belong_to_a_record_that_another_tool_has_changed() {
 
 #[test]
 fn e50_a_stack_that_is_taken_over_has_no_revision() {
-    for bucket in [Bucket::deployed(), Bucket::of_earlier_release()] {
+    for bucket in [Bucket::deployed(), Bucket::of_earlier_version()] {
         let mut adopted = bucket.clone().overwrite("", |record| record["version"] = json!(16));
         let converted = convert(&"123456789012".parse().unwrap(), &key(), &adopted.records[""]).unwrap();
         adopted.records.insert(String::new(), converted);
@@ -167,11 +167,11 @@ fn a_revision_that_is_missing_or_changed_is_refused() {
 }
 
 #[test]
-fn a_revision_is_built_from_what_an_earlier_release_has_kept() {
+fn a_revision_is_built_from_what_an_earlier_version_has_kept() {
     let expected = Revision { notification_arns: Vec::new(), ..revision() };
-    assert_eq!(Bucket::of_earlier_release().read().unwrap().encode(), expected.clone().encode());
+    assert_eq!(Bucket::of_earlier_version().read().unwrap().encode(), expected.clone().encode());
 
-    // That release has deployed the stack again, and has kept the digest of our revision.
+    // That version of cdkd has deployed the stack again, and has kept the digest of our revision.
     let mut bucket = Bucket::deployed().overwrite("", |record| record["deploy"]["tags"] = json!({"a": "b"}));
     bucket.keep_templates();
     assert_eq!(bucket.read().unwrap().tags["a"], "b");

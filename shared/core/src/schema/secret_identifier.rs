@@ -64,8 +64,8 @@ pub fn concealed(type_name: &str, id: &str) -> String {
 /// AWS has generated.
 const FIELDS: [(&str, &str); 2] = [("resourceType", "physicalId"), ("type", "identifier")];
 
-/// Conceals the identifiers in a part of a record, which an earlier release or another tool has written. `found` gets the type
-/// and the plain identifier of each.
+/// Conceals the identifiers in a part of a record, which an earlier version of cdkd or another tool has
+/// written. `found` gets the type and the plain identifier of each.
 pub fn conceal_all(value: &mut Value, found: &mut dyn FnMut(&str, &str)) {
     for (of_type, of_id) in FIELDS {
         if let (Some(type_name), Some(id)) = (value[of_type].as_str(), value[of_id].as_str())

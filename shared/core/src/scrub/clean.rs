@@ -11,7 +11,7 @@ use super::inventory::StoredObject;
 use crate::name::{Region, StackName};
 use crate::value::Secret;
 
-/// The version of the examination. Increase it whenever a new release finds plaintexts that the one before has missed, so
+/// The version of the examination. Increase it whenever a new version of cdkd finds plaintexts that the one before has missed, so
 /// that everything is examined again.
 pub const EXAMINER: u64 = 2;
 

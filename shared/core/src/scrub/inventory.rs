@@ -50,7 +50,7 @@ pub enum Kind {
     Record(RecordKey),
     /// A record where version 1 stored it. Its key does not contain the region.
     OldRecord(StackName),
-    /// The template of a deploy that failed, or one that an earlier release has kept.
+    /// The template of a deploy that failed, or one that an earlier version of cdkd has kept.
     Template(RecordKey),
     Revision(RecordKey),
     /// An object of the journal of a run.

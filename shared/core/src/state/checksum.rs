@@ -1,4 +1,4 @@
-//! The checksum ties a record to its [revision](crate::revision). cdkd renews it with every write. Other tools and earlier releases drop
+//! The checksum ties a record to its [revision](crate::revision). cdkd renews it with every write. Other tools and earlier versions of cdkd drop
 //! it or keep it as it is, so it shows whether one of them has deployed the stack since.
 
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The building blocks of the structs of a record. Other tools and later releases write records too, so these types give back
+//! The building blocks of the structs of a record. Other tools and later versions of cdkd write records too, so these types give back
 //! all that was read: `null`, values of an unexpected form, unknown fields and the digits of numbers.
 //!
 //! Read them from JSON text ([`convert`]). Deserializing from a [`Value`] reformats some numbers, and fails on very long ones.

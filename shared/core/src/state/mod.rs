@@ -34,7 +34,7 @@ pub use references::{
 };
 pub use resource_state::{ProvisionedBy, ResourceState, is_same};
 
-/// The client library returns records, so the names of earlier releases stay.
+/// The client library returns records, so the names of earlier versions of cdkd stay.
 #[deprecated = "use `ResourceState`"]
 pub type Row = ResourceState;
 

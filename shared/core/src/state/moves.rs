@@ -77,7 +77,7 @@ impl ResourceState {
     }
 
     /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so
-    /// that a release which knows no moves does not delete it either.
+    /// that a version of cdkd which knows no moves does not delete it either.
     #[must_use]
     pub fn departed(mut self, to: &ResourceLocation) -> Self {
         self.restore_policy();

@@ -18,7 +18,7 @@ pub enum Origin {
 }
 
 impl ResourceState {
-    /// Returns `None` for a resource that an earlier release or another tool has put on record.
+    /// Returns `None` for a resource that an earlier version of cdkd or another tool has put on record.
     pub fn origin(&self) -> Option<&Origin> {
         self.own().origin.get().map(|origin| &**origin)
     }

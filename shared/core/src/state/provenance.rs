@@ -65,7 +65,7 @@ impl Record {
     }
 }
 
-/// Sets a field. One that says the same already keeps what later releases have added to it.
+/// Sets a field. One that says the same already keeps what later versions of cdkd have added to it.
 fn replace(field: &mut Field<Verbatim<Provenances>>, values: Provenances) {
     if field.get().is_none_or(|known| **known != values) {
         field.set((!values.is_empty()).then(|| values.into()));

@@ -175,7 +175,7 @@ pub struct Deploy {
     pub rollback_triggers: Option<RollbackTriggers>,
     /// When the stack expires, in milliseconds since 1970.
     pub expires_at: Option<i64>,
-    /// The fields of later releases.
+    /// The fields of later versions of cdkd.
     #[serde(flatten)]
     pub unknown: Object,
 }

@@ -1,4 +1,4 @@
-//! Tests that records and resource states give back all that was read, whatever other tools and later releases have put
+//! Tests that records and resource states give back all that was read, whatever other tools and later versions of cdkd have put
 //! into them.
 
 use proptest::prelude::*;

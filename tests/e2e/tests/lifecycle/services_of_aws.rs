@@ -253,7 +253,7 @@ fn s16_an_api_key_is_stored_nowhere_and_scrub_removes_one_that_was() {
     assert!(!created.says(&key) && !updated.says(&key));
     assert_eq!(world.find(&key), [""; 0]);
 
-    // Earlier releases have stored the key in the identifier, in two attributes, and in the notes of its users.
+    // Earlier versions of cdkd have stored the key in the identifier, in two attributes, and in the notes of its users.
     let concealed = world.physical_id("Keyed", "Key");
     let plain = format!("{id}|{key}");
     let mut record: Value = world.record("Keyed").to_string().replace(&concealed, &plain).parse().unwrap();

@@ -150,7 +150,7 @@ pub struct Checker {
     readers: BTreeSet<u64>,
     /// The stacks that cdkd has forgotten with their proxy stacks.
     forgotten: BTreeSet<String>,
-    /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
+    /// Whether an earlier version of cdkd has stored the stacks, so that records may lack their provenance.
     has_earlier_records: bool,
     /// The rule of the installation, with its stack.
     pub rule: Option<(Rule, StackName)>,
@@ -216,7 +216,7 @@ impl Checker {
         })
     }
 
-    pub fn note_earlier_release(&mut self, account: &Account) {
+    pub fn note_earlier_version(&mut self, account: &Account) {
         self.view = View::of(account);
         self.has_earlier_records = true;
         self.releases.lose_revisions();

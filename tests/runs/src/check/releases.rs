@@ -77,7 +77,7 @@ impl Releases {
         self.by_stack.get(&stack).map_or(&[], Vec::as_slice)
     }
 
-    /// Notes that the stacks are stored as by a release without revisions.
+    /// Notes that the stacks are stored as by a version of cdkd without revisions.
     pub fn lose_revisions(&mut self) {
         self.without_revision.extend(STACKS);
         for release in self.by_stack.values_mut().flatten() {

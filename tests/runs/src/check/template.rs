@@ -445,7 +445,7 @@ impl Scene<'_> {
                 let may_be_stale = stack.imports().iter().any(|import| is_new(import) || self.has_other_origin(name, import))
                         || imports.values().any(|values| values.len() != 1)
                         || self.checker.known(name).may_have_passing_value
-                        // The record of an earlier release does not say which values the stack has.
+                        // The record of an earlier version of cdkd does not say which values the stack has.
                         || !self.checker.releases.has_revision(name)
                         || !self.outdated_reads(self.before, name).is_empty();
                 ensure(

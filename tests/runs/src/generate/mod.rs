@@ -48,7 +48,7 @@ pub enum Feature {
     Failures,
     Faults,
     Overlap,
-    /// Stacks that an earlier release has deployed.
+    /// Stacks that an earlier version of cdkd has deployed.
     Upgrade,
     /// Rollbacks, also after an alarm.
     Rollback,
@@ -339,7 +339,7 @@ impl Generator {
             steps.push(Step { faults, ..self.step(Action::Deploy(Deploy { app, ..Deploy::default() })) });
         }
         if self.has(Feature::Upgrade, 35) {
-            steps.push(self.step(Action::EarlierRelease));
+            steps.push(self.step(Action::EarlierVersion));
         }
         if self.has(Feature::Proxy, 60) {
             let count = self.random.usize(1..4);

@@ -1,4 +1,4 @@
-//! The steps that publish a release run against stand-ins for `npm` and `gh`, which note their calls.
+//! The steps that publish a version run against stand-ins for `npm` and `gh`, which note their calls.
 
 use super::*;
 
@@ -11,7 +11,7 @@ case $1 in
         echo "$2" >> "$STAGE/calls" ;;
 esac"#;
 
-/// It knows whether the release is a draft, and fails at the first upload if there is a file `fails`.
+/// It knows whether the GitHub release is a draft, and fails at the first upload if there is a file `fails`.
 const GH: &str = r#"
 case $2 in
     view) exec cat "$STAGE/draft" ;;
@@ -81,7 +81,7 @@ fn a_second_try_publishes_the_missing_packages_and_the_launcher_last() {
 }
 
 #[test]
-fn a_release_is_a_draft_until_it_has_its_files() {
+fn a_github_release_is_a_draft_until_it_has_its_files() {
     let stage = Stage::new("github", "upload");
     assert!(!stage.succeeds("github", VERSION));
     assert_eq!(stage.calls(), ["create"]);

@@ -120,7 +120,7 @@ impl<'r> Retention<'r> {
             template,
             kept.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
-        // An earlier release has not marked a template that retained everything anyway.
+        // An earlier version of cdkd has not marked a template that retained everything anyway.
         let is_marked = is_being_adopted(template) || is_on_record;
         let is_ready = is_marked && is_retained(template) && literal == *template;
         if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {

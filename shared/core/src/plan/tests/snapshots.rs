@@ -93,23 +93,23 @@ fn p36_an_adopted_version_changes_only_with_its_function() {
 }
 
 #[test]
-fn p36_a_version_of_an_earlier_release_has_the_code_of_its_unchanged_function() {
-    let of_earlier_release = |wanted: &Value| {
+fn p36_a_version_from_an_earlier_cdkd_has_the_code_of_its_unchanged_function() {
+    let of_earlier_version = |wanted: &Value| {
         let mut case = released(HANDWRITTEN, wanted);
         let mut state = case.record.resource(HANDWRITTEN).unwrap();
         state.change_own(|own| own.code_digest.set(None));
         case.record.put_resource(HANDWRITTEN, state);
         case
     };
-    assert_eq!(outcome(&of_earlier_release(&function("1", "old")), HANDWRITTEN), "nothing");
-    let mut case = of_earlier_release(&function("1", "new"));
+    assert_eq!(outcome(&of_earlier_version(&function("1", "old")), HANDWRITTEN), "nothing");
+    let mut case = of_earlier_version(&function("1", "new"));
     assert_eq!(outcome(&case, HANDWRITTEN), "replace");
     die_after_update(&mut case, HANDWRITTEN);
     assert_eq!(outcome(&case, HANDWRITTEN), "replace");
 
-    // The earlier release has changed the function, and has left the version as it was.
+    // The earlier version of cdkd has changed the function, and has left the version as it was.
     let changed = resource_state(FUNCTION, "fn", function("2", "old"), &json!({}));
-    let case = of_earlier_release(&function("2", "old")).on_record("Fn", changed);
+    let case = of_earlier_version(&function("2", "old")).on_record("Fn", changed);
     assert!(outcome(&case, HANDWRITTEN).contains("does not know"));
 }
 

@@ -25,7 +25,7 @@ fn exporting(export: &str, value: &str, mut fields: Value) -> Value {
     fields
 }
 
-/// Returns what a release without provenance has recorded of an import.
+/// Returns what a version of cdkd without provenance has recorded of an import.
 fn built_on(export: &str, value: &str) -> Value {
     json!({"deploy": {"stackId": "id", "builtOn": {export: digest(&json!(value))}}})
 }

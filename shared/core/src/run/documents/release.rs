@@ -121,7 +121,7 @@ impl Release {
     /// Parses the object at the [place](LoggedRun::place) of a run.
     ///
     /// # Errors
-    /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this release of cdkd cannot read.
+    /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this version of cdkd cannot read.
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
         let read = match run.owner {
             Some(_) => format::read(body),

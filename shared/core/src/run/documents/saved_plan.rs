@@ -43,7 +43,7 @@ pub struct Basis {
     lookups: Digest,
     templates: Digest,
     steps: Digest,
-    /// The ids of the readers from which the plan may take a resource. Plans of earlier releases do not say.
+    /// The ids of the readers from which the plan may take a resource. Plans of earlier versions of cdkd do not say.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
 }

@@ -285,7 +285,7 @@ impl RunPlan<'_> {
         id_of(json!([self.id_of_steps(), bound]).to_string().as_bytes())
     }
 
-    /// Earlier releases have given out the id of the steps alone.
+    /// Earlier versions of cdkd have given out the id of the steps alone.
     fn has_id_of_destroy(&self, given: &str, around: &Surroundings<'_>) -> bool {
         [self.id_of_destroy(around), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }

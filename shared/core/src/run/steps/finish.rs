@@ -41,7 +41,7 @@ pub enum Outcome {
     NotStarted,
     /// The stack is deployed. What the template no longer has stays on record, and the next run deletes it.
     DeletesPending,
-    /// An outcome of a later release. No run of this one has it.
+    /// An outcome of a later version of cdkd. No run of this one has it.
     #[serde(other)]
     Unknown,
 }

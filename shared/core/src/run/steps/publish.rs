@@ -298,7 +298,7 @@ pub(crate) fn record_deploy(
             continue;
         };
         held_exports.retain(|name| !stack.published.export_names.contains(name));
-        // An unchanged stack is not written only because an earlier release has not listed its resources.
+        // An unchanged stack is not written only because an earlier version of cdkd has not listed its resources.
         let lists_resources = plan.has_steps() || plan.publishes || !before.resources.is_empty();
         let mut resources = Map::new();
         if path.is_empty() && lists_resources {

@@ -218,10 +218,10 @@ pub struct FoundRecords {
 /// What a plan needs of the revision that is deployed. It is empty if no revision belongs to the record.
 #[derive(Clone, Debug, Default)]
 pub struct DeployedTemplates {
-    /// The templates by their paths, without those that this release cannot parse.
+    /// The templates by their paths, without those that this version of cdkd cannot parse.
     pub templates: BTreeMap<String, Template>,
     pub proxy: Option<ProxySettings>,
-    /// The topics that are notified. They are not known of what an earlier release has kept.
+    /// The topics that are notified. They are not known of what an earlier version of cdkd has kept.
     pub notification_arns: Option<Vec<String>>,
     /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
     pub same: Vec<String>,
@@ -230,7 +230,7 @@ pub struct DeployedTemplates {
 }
 
 impl DeployedTemplates {
-    /// `is_stored` says whether the revision is a document of its own, and not what an earlier release has kept.
+    /// `is_stored` says whether the revision is a document of its own, and not what an earlier version of cdkd has kept.
     pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
         let key = &inputs.key;
         let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));

@@ -131,7 +131,7 @@ impl<'a> PlannedStacks<'a> {
             }
             "ParameterNotFound" => self.lacks_switch(),
             "ExportNotFound" => {
-                // An earlier release has kept a template that does not show what the tool has deployed since.
+                // An earlier version of cdkd has kept a template that does not show what the tool has deployed since.
                 let repeats_tool =
                     intent.follows() && STACKS.iter().any(|name| checker.known(*name).is_of_tool);
                 self.lacks_import()
@@ -612,7 +612,7 @@ impl<'a> PlannedStacks<'a> {
             });
             let is_lost = |id: &String| going.contains(id) && !seen.ids.values().any(|listed| listed == id);
             let names_lost = current.chain(known.origins.values()).flatten().any(is_lost);
-            // A record of an earlier release does not say what an old value names, so it may name anything.
+            // A record of an earlier version of cdkd does not say what an old value names, so it may name anything.
             let is_old = |(export, values): (&String, &BTreeSet<String>)| {
                 values.iter().any(|value| before.export(export).is_none_or(|export| export.1 != value))
             };

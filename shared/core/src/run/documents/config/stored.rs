@@ -1,4 +1,5 @@
-//! The form in which `run.json` has a deploy and its stacks. Runs of earlier releases and the digests in saved plans depend on it.
+//! The form in which `run.json` has a deploy and its stacks. Runs of earlier versions of cdkd and the digests
+//! in saved plans depend on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -132,7 +133,7 @@ impl From<DeployTask> for StoredTask {
     }
 }
 
-/// Writes the options together with those that earlier releases require even if they have their defaults.
+/// Writes the options together with those that earlier versions of cdkd require even if they have their defaults.
 fn with_required_options<S: serde::Serializer>(
     options: &Options,
     to: S,

@@ -1,7 +1,7 @@
 //! Decides which resources the stacks of a rollback [go back to](crate::plan::restoration).
 //!
-//! The first entry that is undone lists them. For an entry of an earlier release of cdkd, they follow from the changes that the undone
-//! runs have planned, as far as these leave no doubt.
+//! The first entry that is undone lists them. For an entry of an earlier version of cdkd, they follow from
+//! the changes that the undone runs have planned, as far as these leave no doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
