@@ -118,15 +118,15 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         AssemblySource::Records => {
             (location, members) = redeploy::read_stacks(&invocation, &run, &input, &region).await?;
         }
-        AssemblySource::History(release) => {
+        AssemblySource::History(rollback_to) => {
             if let Some(notice) = rollback::report(&invocation, &run).await? {
                 return respond(&Response::without_stacks(run, vec![notice], input.warnings));
             }
             let found;
             (location, members, found) =
-                Box::pin(rollback::read_stacks(&invocation, &run, &mut input, &release)).await?;
-            // A saved plan has to mean the same release after other deploys.
-            if release == PREVIOUS {
+                Box::pin(rollback::read_stacks(&invocation, &run, &mut input, &rollback_to)).await?;
+            // A saved plan has to mean the same deploy after other deploys.
+            if rollback_to == PREVIOUS {
                 given["stacks"] = found.names.clone().into();
             }
             given["rollbackTo"] = found.point.name().into();

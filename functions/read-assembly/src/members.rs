@@ -8,7 +8,7 @@ use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::restoration::Restoration;
 use cdkd_core::revision::Revision;
-use cdkd_core::run::documents::release::dependencies;
+use cdkd_core::run::documents::deploy_summary::dependencies;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::state::{AppMembership, Record};
 use serde_json::{Map, Value};

@@ -15,7 +15,7 @@ use cdkd_core::revision::Revision;
 use cdkd_core::revision::history::History;
 use cdkd_core::revision::log::{Log, LoggedRun, RollbackPoint};
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::release::Release;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::repeat::named_revision;
 use cdkd_core::run::planning::rollback::resources::{Given, restorations};
@@ -82,17 +82,17 @@ pub(crate) async fn read_stacks(
     invocation: &Invocation,
     run: &Run,
     input: &mut DeployInput,
-    release: &str,
+    rollback_to: &str,
 ) -> Result<(Location, Members, Rollback)> {
     let log = invocation.state.log().await?;
     let named = NamedStacks::of(input);
     check_named(&log, &named)?;
-    let (logged, found, point) = Box::pin(target(invocation, &log, input, release)).await?;
-    let is_last = release == PREVIOUS;
+    let (logged, found, point) = Box::pin(target(invocation, &log, input, rollback_to)).await?;
+    let is_last = rollback_to == PREVIOUS;
     let scope = RollbackScope {
         log: &log,
         run: logged,
-        release: &found,
+        summary: &found,
         point,
         is_last,
         named,
@@ -102,7 +102,7 @@ pub(crate) async fn read_stacks(
     scope.check_app(&stacks)?;
     let changed = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
-    scope.check_has_release(&stacks)?;
+    scope.check_has_earlier_deploy(&stacks)?;
     let adopted: Given =
         stacks.keys().map(|key| (key.clone(), input.existing.of([key.stack.as_str(); 3]))).collect();
     let restorations = restorations(&stacks, &scope.point, &log, &adopted)?;
@@ -155,34 +155,34 @@ pub(crate) async fn read_stacks(
     Ok((location, members, rollback))
 }
 
-/// Finds the run that the input means, with its release.
+/// Finds the run that the input means, with its summary.
 async fn target<'l>(
     invocation: &Invocation,
     log: &'l Log,
     input: &DeployInput,
-    release: &str,
-) -> Result<(&'l LoggedRun, Release, RollbackPoint)> {
-    if release != PREVIOUS {
-        let (run, point) = log.find(release)?;
-        return Ok((run, invocation.state.release(run).await?, point));
+    rollback_to: &str,
+) -> Result<(&'l LoggedRun, DeploySummary, RollbackPoint)> {
+    if rollback_to != PREVIOUS {
+        let (run, point) = log.find(rollback_to)?;
+        return Ok((run, invocation.state.summary(run).await?, point));
     }
     let search = LastDeploy::of(input);
     let reads = search
         .candidates(log)
         .into_iter()
-        .map(|run| async move { Ok::<_, Error>((run, invocation.state.release(run).await?)) });
+        .map(|run| async move { Ok::<_, Error>((run, invocation.state.summary(run).await?)) });
     let read = try_concurrently(IN_FLIGHT, reads).await?;
     let (run, found) = search.choose(log, &read)?;
     Ok((run, found.clone(), run.point(true)))
 }
 
-/// Returns the stacks that go back, and a warning for each of the release that does not.
+/// Returns the stacks that go back, and a warning for each stack of the target deploy that does not.
 async fn select(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
 ) -> Result<(BTreeMap<RecordKey, Returning>, Vec<String>)> {
     let joining = scope.creators().into_iter().map(|(key, run)| async move {
-        let has_joined = scope.has_joined(key, &invocation.state.release(run).await?);
+        let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
     });
     let joined = try_concurrently(IN_FLIGHT, joining).await?.into_iter().flatten().collect();
@@ -309,8 +309,8 @@ fn member(scope: &RollbackScope<'_>, key: &RecordKey, record: &Record, revision:
     }
     // A revision does not say on which stacks it has depended, but the order of its run does.
     if !scope.point.is_before {
-        member.depends_on.extend(scope.release.needs_of(key));
-    } else if let Some(stack) = scope.release.stack(key) {
+        member.depends_on.extend(scope.summary.needs_of(key));
+    } else if let Some(stack) = scope.summary.stack(key) {
         member.depends_on.extend(stack.depended_on.iter().cloned());
     }
     member

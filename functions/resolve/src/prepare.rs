@@ -11,7 +11,7 @@ use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::documents::release::Release;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::queue::order::id;
@@ -62,7 +62,7 @@ pub(crate) async fn deploy(
     let watched_since = plan.watches_alarms().then(settings::now);
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
-    let release = Release::of(&plan)?;
+    let summary = DeploySummary::of(&plan)?;
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
@@ -80,7 +80,7 @@ pub(crate) async fn deploy(
     let listed = async {
         if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&unchanged).await }
     };
-    let logged = invocation.state.log_release(release.as_ref());
+    let logged = invocation.state.log_deploy(summary.as_ref());
     let (mut run, listed, ()) = futures::try_join!(documents.write(&prepared), listed, logged)?;
     run.documents.extend(listed.documents);
     Ok(PrepareResponse {

@@ -6,8 +6,8 @@ use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
-use cdkd_core::run::documents::release::Release;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
@@ -37,12 +37,12 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         if watched { staged(invocation, run, &config, stack).await? } else { PlannedStacks::default() };
     let mut deployment =
         Box::pin(plan(invocation, run, stack, &config, &of_stack, &staged, &dropped)).await?;
-    let mut release = None;
+    let mut summary = None;
     if prepared.is_some() {
         of_stack.enforce(&mut deployment)?;
     } else {
         let plan = RunPlan::of_one(&config, deployment);
-        release = Release::of(&plan)?;
+        summary = DeploySummary::of(&plan)?;
         (deployment, of_stack) = Box::pin(judge_alone(invocation, plan)).await?;
     }
     let Deployment { stack: unplanned, mut planned } = deployment;
@@ -77,7 +77,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let (resolved, (), ()) = futures::try_join!(
         write(invocation, run, &stack, planned.document(&run.execution)),
         noted,
-        invocation.state.log_release(release.as_ref())
+        invocation.state.log_deploy(summary.as_ref())
     )?;
     Ok(Resolved { watched, ..resolved })
 }

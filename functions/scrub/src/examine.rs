@@ -18,7 +18,7 @@ use cdkd_core::revision::Revision;
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::scrub::clean::{CleanStack, SecretVersions};
 use cdkd_core::scrub::cleaner::Finding;
-use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, earlier_releases};
+use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
 use cdkd_core::scrub::report::{Examined, Findings, Outcome};
 use cdkd_core::scrub::steps::{Batch, BatchResult, BeforeRemoval};
 use cdkd_core::scrub::template::{self, Wanted};
@@ -347,8 +347,9 @@ impl<'e> Examiner<'e> {
         keys.extend(self.invocation.state.records().nested(key).await?);
         for key in keys {
             let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
-            let earlier =
-                earlier_releases(templates.iter().map(|object| (object.key.as_str(), object.modified)));
+            let earlier = objects_of_earlier_deploys(
+                templates.iter().map(|object| (object.key.as_str(), object.modified)),
+            );
             let places =
                 templates.into_iter().map(|object| object.key).filter(|place| !earlier.contains(place));
             for place in places.chain([key.state(&settings.prefix)]) {

@@ -9,7 +9,7 @@ use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::EncodedRevision;
 use cdkd_core::run::Run;
-use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, earlier_releases};
+use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, objects_of_earlier_deploys};
 use cdkd_core::scrub::report::Examined;
 use cdkd_core::scrub::revision;
 use cdkd_core::state::lock::Liveness;
@@ -136,7 +136,7 @@ async fn replace_revision(
     let renamed = record
         .as_ref()
         .and_then(|object| revision::rename(&object.body, &Digest::of(&old.body), &new.digest));
-    let earlier = earlier_releases(
+    let earlier = objects_of_earlier_deploys(
         listed.iter().filter(|object| object.current).map(|object| (object.key.as_str(), object.modified)),
     );
     if renamed.is_some() || !earlier.contains(&object.key) {

@@ -1,12 +1,12 @@
-//! Reads the log of releases and the histories of stacks from the state bucket.
+//! Reads the log of deploys and the histories of stacks from the state bucket.
 
 use std::collections::BTreeSet;
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{Before, EntryKey};
 use cdkd_core::revision::log::{self, Log, LoggedRun};
+use cdkd_core::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use cdkd_core::run::documents::history::{Entry, StoredEntry};
-use cdkd_core::run::documents::release::{Release, ReleasedStack};
 use cdkd_core::run::planning::rollback::target::{Deployer, LastDeploy, NamedStacks};
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -48,22 +48,30 @@ impl Client {
         let storage = &self.state_storage().await?;
         let log = self.log(storage).await?;
         let search = LastDeploy { deployer: Deployer::Anybody, stacks };
-        let read = async |run| Result::Ok((run, self.release(storage, run).await?));
+        let read = async |run| Result::Ok((run, self.summary(storage, run).await?));
         let read: Vec<_> =
             stream::iter(search.candidates(&log)).map(read).buffered(READS).try_collect().await?;
         let (run, _) = search.choose(&log, &read)?;
         Ok(run.point(true).name())
     }
 
-    /// Returns the stacks that the input of a run has chosen. `release` names the run as `rollbackTo` does.
+    /// Returns the stacks that the input of a run has chosen. `rollback_to` names the run as `rollbackTo` does.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such run.
-    pub async fn stacks_of_release(&self, release: &str) -> Result<Vec<RecordKey>> {
+    pub async fn stacks_of_deploy(&self, rollback_to: &str) -> Result<Vec<RecordKey>> {
         let storage = &self.state_storage().await?;
         let log = self.log(storage).await?;
-        let (run, _) = log.find(release)?;
-        Ok(self.release(storage, run).await?.chosen().map(ReleasedStack::key).collect())
+        let (run, _) = log.find(rollback_to)?;
+        Ok(self.summary(storage, run).await?.chosen().map(LoggedStack::key).collect())
+    }
+
+    /// Does the same as [`Self::stacks_of_deploy`], under its earlier name.
+    ///
+    /// # Errors
+    /// Returns the errors of that method.
+    pub async fn stacks_of_release(&self, rollback_to: &str) -> Result<Vec<RecordKey>> {
+        self.stacks_of_deploy(rollback_to).await
     }
 
     async fn log(&self, storage: &StateStorage) -> Result<Log> {
@@ -71,11 +79,11 @@ impl Client {
         Ok(Log::of_listing(listed.keys().map(String::as_str), &storage.prefix))
     }
 
-    async fn release(&self, storage: &StateStorage, run: &LoggedRun) -> Result<Release> {
+    async fn summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
         let body = self.listed_object(storage, &run.place).await?;
         let gone =
             || Error::of(Code::PlanOutdated, format!("the run `{}` has just left the history", run.name));
-        Ok(Release::read(run, &body.ok_or_else(gone)?)?)
+        Ok(DeploySummary::read(run, &body.ok_or_else(gone)?)?)
     }
 
     /// Returns the newest entries of the stacks that are `wanted`, the last one first.

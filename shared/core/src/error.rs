@@ -159,7 +159,7 @@ codes! {
     RefusedByRule: Refused,
     /// An alarm that a deploy watches is in the state `ALARM`, or does not exist.
     AlarmTriggered: Refused,
-    /// The history of a stack does not lead back to the release that a rollback asks for.
+    /// The history of a stack does not lead back to the deploy that a rollback asks for.
     CannotRollBack: Refused,
     /// A resource cannot get another logical id or stack, or an earlier move has to be finished first.
     CannotMove: Refused,

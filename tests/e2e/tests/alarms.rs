@@ -113,7 +113,7 @@ fn keyed_by(key: &Value) -> Value {
 }
 
 #[test]
-fn an_alarm_brings_back_the_release_before_with_its_data() {
+fn an_alarm_brings_back_the_deploy_before_with_its_data() {
     let world = world();
     let api = world.aws.api();
     let name = "Alarmed";

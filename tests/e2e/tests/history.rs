@@ -1,4 +1,4 @@
-//! Stacks go back to earlier releases.
+//! Stacks go back to earlier deploys.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -19,7 +19,7 @@ fn history(world: &World, stack: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_release_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
+fn a_deploy_comes_back_without_its_app_and_a_renamed_resource_moves_back() {
     let world = world();
     let api = world.aws.api();
     let queue = json!({ "Type": QUEUE });

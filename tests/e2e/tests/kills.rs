@@ -343,8 +343,8 @@ impl Scene {
             if let Some(Value::Array(exposed)) = record.get_mut("exposed") {
                 exposed.fill(Value::Null);
             }
-            let released = record.pointer_mut("/deploy/resources").and_then(Value::as_object_mut);
-            for digest in released.into_iter().flat_map(|digests| digests.values_mut()) {
+            let published = record.pointer_mut("/deploy/resources").and_then(Value::as_object_mut);
+            for digest in published.into_iter().flat_map(|digests| digests.values_mut()) {
                 *digest = json!(digest.is_string());
             }
             // Any of the runs may have created a resource.

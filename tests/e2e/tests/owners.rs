@@ -1,4 +1,4 @@
-//! An app has one log of releases and owns its stacks, and protection stays with the data.
+//! An app has one log of deploys and owns its stacks, and protection stays with the data.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -60,7 +60,7 @@ fn another_app_neither_takes_a_dependency_nor_goes_with_its_rollback() {
     world.deploy_with(plain("OwnedPreview", "x"), json!({ "appName": "owned-pr", "prune": true })).output();
 
     run(api, &["rollback", "--to", first.name(), "--app-name", "owned-pr", "--yes"])
-        .refuses("no release of the app");
+        .refuses("not a deploy of the app");
     run(api, &["rollback", "--to", first.name(), "--yes"]).shows("OwnedData");
     assert_eq!([world.held("OwnedData"), world.held("OwnedPreview")], ["one", "x"]);
 }
@@ -106,7 +106,8 @@ fn a_rollback_keeps_to_the_app_in_its_folder() {
     std::fs::write(shop.join("cdk.json"), r#"{ "app": "." }"#).unwrap();
     let in_folder =
         |arguments: &[&str]| Said::of(world.aws.api().cdkdctl().unwrap().current_dir(&shop).args(arguments));
-    in_folder(&["rollback", "--to", runs[2].name(), "--yes"]).refuses("no release of the app in this folder");
+    in_folder(&["rollback", "--to", runs[2].name(), "--yes"])
+        .refuses("not a deploy of the app in this folder");
     in_folder(&["rollback"]).shows("FolderShop");
     assert_eq!([world.held("FolderShop"), world.held("FolderBlog")], ["one", "two"]);
 }

@@ -73,7 +73,7 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
 }
 
 #[test]
-fn a_retained_queue_returns_with_the_properties_of_the_release() {
+fn a_retained_queue_returns_with_the_properties_of_the_deploy() {
     let world = world();
     let with = |properties: Value| {
         let queue = retained(json!({ "Type": QUEUE, "Properties": properties }));
@@ -311,7 +311,7 @@ fn store_as_before_the_log(world: &World) {
 }
 
 #[test]
-fn a_release_from_before_the_log_comes_back_where_that_is_certain() {
+fn a_deploy_from_before_the_log_comes_back_where_that_is_certain() {
     let world = world();
     let api = world.aws.api();
     let app = |value: &str, key: &str, mut resources: Value| {

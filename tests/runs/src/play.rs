@@ -2,7 +2,7 @@
 
 mod adoptions;
 mod moves;
-mod releases;
+mod rollbacks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +34,7 @@ struct Player<'a> {
     saved: Option<Intent>,
     /// The id of the last plan of a destroy, with what that has shown.
     destroy_plan: Option<(Value, Value)>,
-    /// Whether all stacks have been rolled back after an alarm, by the release before that deploy.
+    /// Whether all stacks have been rolled back after an alarm, by the revision before that deploy.
     undone_by_alarm: BTreeMap<String, bool>,
     past: Past,
     /// The serials of the resources that have been in a stack which does not expire.

@@ -1,4 +1,4 @@
-//! Finds out what a rollback has set out to do. The checker compares that with its own model of the releases.
+//! Finds out what a rollback has set out to do. The checker compares that with its own model of the deploys.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The schedule deletes the releases and the histories of removed stacks that no rollback can need any more.
+//! The schedule deletes the summaries of runs and the histories of removed stacks that no rollback can need any more.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let obsolete = log.obsolete(|key| deployed.contains(key), settings::now());
     all_of(each(&obsolete.histories, |key| forget(invocation, key)).await)?;
     let bucket = &invocation.settings.state_bucket;
-    all_of(each(&obsolete.releases, |place| invocation.aws.store.purge(bucket, place, false)).await)
+    all_of(each(&obsolete.summaries, |place| invocation.aws.store.purge(bucket, place, false)).await)
 }
 
 async fn forget(invocation: &Invocation, key: &RecordKey) -> Result<()> {

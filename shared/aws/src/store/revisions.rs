@@ -6,10 +6,10 @@ use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{self, EntryKey, History};
-use cdkd_core::revision::log::{self, Log, LoggedRun, ReleaseKey};
+use cdkd_core::revision::log::{self, Log, LogKey, LoggedRun};
 use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
-use cdkd_core::run::documents::release::Release;
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_records::StackRecords;
@@ -34,29 +34,29 @@ pub struct Revisions<'a> {
 pub type Fetched = BTreeMap<String, Vec<u8>>;
 
 impl StateBucket {
-    /// Returns the log of releases, with the histories of all stacks.
+    /// Returns the log of deploys, with the histories of all stacks.
     pub async fn log(&self) -> Result<Log> {
         let prefix = &self.settings.prefix;
         let listed = self.aws.store.list(&self.settings.state_bucket, &log::listed_folder(prefix)).await?;
         Ok(Log::of_listing(listed.iter().map(|object| object.key.as_str()), prefix))
     }
 
-    /// Reads the release of a run that the log has shown.
-    pub async fn release(&self, run: &LoggedRun) -> Result<Release> {
+    /// Reads the summary of a run that the log has shown.
+    pub async fn summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.place).await? else {
             let message = format!("the run `{}` has just left the history", run.name);
             return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
         };
-        Release::read(run, &object.body)
+        DeploySummary::read(run, &object.body)
     }
 
-    /// Adds the release of a run to the log, unless its plan changes nothing.
-    pub async fn log_release(&self, release: Option<&(ReleaseKey, Release)>) -> Result<()> {
-        let Some((key, release)) = release else { return Ok(()) };
+    /// Adds the summary of a run to the log, unless its plan changes nothing.
+    pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
+        let Some((key, summary)) = summary else { return Ok(()) };
         let place = key.place(&self.settings.prefix);
         self.aws
             .store
-            .put(&self.settings.state_bucket, &place, format::write(release), Condition::Always)
+            .put(&self.settings.state_bucket, &place, format::write(summary), Condition::Always)
             .await
             .map(drop)
     }
@@ -178,7 +178,7 @@ impl<'a> Revisions<'a> {
         let mut listed = self.list_all().await?;
         let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
         let history = history::of_listing(current, self.prefix).remove(self.key).unwrap_or_default();
-        if history.has_release() {
+        if history.was_deployed() {
             let mut kept = vec![history::trimmed_marker(self.key, self.prefix)];
             for entry in &history.entries {
                 kept.extend([
@@ -197,7 +197,7 @@ impl<'a> Revisions<'a> {
         let found =
             self.store.get(self.bucket, &place).await?.filter(|object| Digest::of(&object.body) == *digest);
         let read = found.map(|object| format::read(&object.body)).transpose();
-        read.map_err(|why| why.into_error(&format!("`{place}`"), "go back to another release"))
+        read.map_err(|why| why.into_error(&format!("`{place}`"), "go back to another deploy"))
     }
 
     pub async fn history(self) -> Result<History> {
@@ -246,7 +246,7 @@ impl<'a> Revisions<'a> {
             return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
         };
         format::read(&object.body)
-            .map_err(|why| why.into_error(&format!("`{place}`"), "go back to a later release"))
+            .map_err(|why| why.into_error(&format!("`{place}`"), "go back to a later deploy"))
     }
 
     /// Deletes versions by their ids. So a request that arrives late cannot delete what a later run has written.

@@ -115,9 +115,9 @@ enum Command {
     /// Shows what a deploy would change
     #[command(visible_alias = "diff")]
     Plan(plan::Plan),
-    /// Returns stacks to an earlier release, without their app
+    /// Returns stacks to an earlier deploy, without their app
     Rollback(rollback::Rollback),
-    /// Lists the releases of stacks
+    /// Lists the deploys of stacks
     History(history::History),
     /// Destroys stacks
     Destroy(destroy::Destroy),

@@ -22,10 +22,10 @@ use crate::{Output, moves, show};
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct Rollback {
-    /// The names or construct paths of stacks, or patterns; defaults to all stacks of the release
+    /// The names or construct paths of stacks, or patterns; defaults to all stacks of the deploy
     #[arg(value_parser = crate::select::stack_argument)]
     stacks: Vec<String>,
-    /// The run whose release comes back, or `RUN~1` for the release before it; by default the last deploy is undone
+    /// The run to go back to, or `RUN~1` for the state just before that run; by default the last deploy is undone
     #[arg(long, value_name = "RUN")]
     to: Option<String>,
     /// The app whose last deploy is undone; defaults to `appName` in `cdk.json`, or else the app in this folder, or else your own last deploy is meant
@@ -34,7 +34,7 @@ pub struct Rollback {
     /// Selects only stacks of this region
     #[arg(long)]
     region: Option<String>,
-    /// A value for a parameter, instead of the one that the release had
+    /// A value for a parameter, instead of the one that the earlier deploy had
     #[arg(long = "parameter", visible_alias = "parameters", short, value_name = "[STACK:]NAME=VALUE", value_parser = parameter)]
     parameters: Vec<(String, String)>,
     /// Takes back a resource that has left its stack and stayed in AWS. The id is what `Ref` returns
@@ -62,7 +62,7 @@ pub struct Rollback {
     /// Also deploys the stacks that import or read a value which changes, even those of other apps
     #[arg(long)]
     update_consumers: bool,
-    /// Keeps exports that the release did not have, with their resources, for the stacks that import them
+    /// Keeps exports that the earlier deploy did not have, with their resources, for the stacks that import them
     #[arg(long)]
     retire_exports: bool,
     /// Waits up to this many seconds, or a time such as `10m`, for other runs on the same stacks to finish
@@ -102,8 +102,8 @@ impl Rollback {
         Ok(input)
     }
 
-    /// Returns the release that is meant in the folder of an app without a name. Only its stacks tell which releases are its own.
-    async fn release_of_app(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<String> {
+    /// Returns the deploy that is meant in the folder of an app without a name. Only its stacks tell which deploys are its own.
+    async fn target_of_app(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<String> {
         let app = App::find(&[], &AppOptions::default())?;
         // The last synthesis is good enough, and the app may be broken now.
         if app.all_stacks().is_err() {
@@ -117,25 +117,27 @@ impl Rollback {
         match &self.to {
             _ if is_empty => Err(Error::of(Code::StackNotFound, "the app has no stacks")),
             None => client.before_last_deploy(stacks).await,
-            Some(release) if client.stacks_of_release(release).await?.iter().any(|key| stacks.have(key)) => {
-                Ok(release.clone())
+            Some(rollback_to)
+                if client.stacks_of_deploy(rollback_to).await?.iter().any(|key| stacks.have(key)) =>
+            {
+                Ok(rollback_to.clone())
             }
-            Some(release) => Err(Error::of(
+            Some(rollback_to) => Err(Error::of(
                 Code::CannotRollBack,
-                format!("`{release}` is no release of the app in this folder"),
+                format!("`{rollback_to}` is not a deploy of the app in this folder"),
             )
             .hint("run the command in the folder of its own app, or name the stacks")),
         }
     }
 
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        Box::pin(self.go_back(output, terminal)).await.map_err(with_other_releases)
+        Box::pin(self.go_back(output, terminal)).await.map_err(with_hint_at_earlier_deploys)
     }
 
     async fn go_back(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let mut request = Request::new(connect(output, terminal).await?, self.input()?);
         if request.input.app_name.is_none() && self.stacks.is_empty() && is_app(Path::new(".")) {
-            request.input.rollback_to = Some(self.release_of_app(&request.client, output, terminal).await?);
+            request.input.rollback_to = Some(self.target_of_app(&request.client, output, terminal).await?);
         }
         let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver { approval: self.require_approval.or(Some(default)), is_agreed: self.yes };
@@ -164,11 +166,11 @@ impl Rollback {
     }
 }
 
-/// Says how to go on if the stacks of a release do not fit together, as after a deploy of which only some stacks have succeeded.
-fn with_other_releases(error: Error) -> Error {
+/// Says how to go on if the stacks of a deploy do not fit together, as after a deploy of which only some stacks have succeeded.
+fn with_hint_at_earlier_deploys(error: Error) -> Error {
     if error.is(Code::OutputNotFound) || error.is(Code::ExportNotFound) {
         return error.hint(
-            "a deploy may have left that release half done: find an earlier one with `cdkdctl history`, and name it with `--to RUN`",
+            "the deploy to go back to may have been left half done: find an earlier one with `cdkdctl history`, and name it with `--to RUN`",
         );
     }
     error

@@ -88,7 +88,7 @@ pub enum AssemblySource {
     CloudFormation,
     /// The last deploy. The run repeats it.
     Records,
-    /// An earlier release, as `rollbackTo` names it.
+    /// An earlier deploy, as `rollbackTo` names it.
     History(String),
 }
 
@@ -194,7 +194,7 @@ impl DeployInput {
         {
             (None, true, false, None) => AssemblySource::CloudFormation,
             (None, false, true, None) => AssemblySource::Records,
-            (None, false, false, Some(release)) => AssemblySource::History(release),
+            (None, false, false, Some(rollback_to)) => AssemblySource::History(rollback_to),
             (assembly, false, false, None) => {
                 let location = assembly.and_then(Location::parse);
                 AssemblySource::Upload(location.ok_or_else(|| {

@@ -63,7 +63,8 @@ pub struct StartDeploy {
     #[schemars(with = "bool", title = "true, false, or an object with physical ids")]
     pub adopt: Option<Adoption>,
     pub redeploy: bool,
-    /// The release to go back to: `previous`, the name of a run, or that with `~1` for the release before it.
+    /// Where to go back to: `previous`, the name of a run, or that name with `~1` for the state just before
+    /// the run.
     pub rollback_to: Option<String>,
     /// The name of the app. The stacks of an assembly belong to it, and a rollback looks for its last deploy.
     pub app_name: Option<String>,

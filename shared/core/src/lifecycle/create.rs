@@ -52,7 +52,8 @@ impl Deploy<'_> {
     ) -> Result<End> {
         let engine = self.engine;
         let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
-        // The release of a rollback may have had another resource under the id from which one has just moved back.
+        // In a rollback, a resource may just have moved back from this id, and the earlier deploy may have
+        // had another one there.
         let is_displaced = |state: &ResourceState| {
             state.destination().is_some()
                 && self.restoration.is_some_and(|restoration| !restoration.has(target.logical_id, state))

@@ -1,4 +1,4 @@
-//! Takes the resource of an earlier release into use again, as the plan of a [rollback](crate::plan::restoration) says, or one that
+//! Takes the resource of an earlier deploy into use again, as the plan of a [rollback](crate::plan::restoration) says, or one that
 //! a [rollback has retained](crate::plan::undone_creates).
 
 use serde_json::Value;

@@ -386,7 +386,7 @@ fn earlier_delete<'p>(plan: &'p Plan, id: &str, state: &ResourceState) -> Option
     steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
 }
 
-/// Whether the run has taken a resource of an earlier release into use again, and so has not created it.
+/// Whether the run has taken a resource of an earlier deploy into use again, and so has not created it.
 fn has_returned(plan: &Plan, id: &str, state: &ResourceState) -> bool {
     plan.step(id).is_ok_and(|step| step.restores.as_deref() == Some(state.physical_id()))
 }

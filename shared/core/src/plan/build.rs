@@ -48,7 +48,7 @@ pub fn build(
     build_restoring(tree, record, imports, recreate, None, false)
 }
 
-/// Like [`build`]. In a rollback, it takes the resources of the release into use again.
+/// Like [`build`]. In a rollback, it takes the resources of the earlier deploy into use again.
 ///
 /// # Errors
 /// Returns those of [`build`], and `CannotRollBack` for a resource with data that exists and cannot return.

@@ -1,5 +1,5 @@
-//! A rollback gives each logical id the very resource that it had in a release, and deletes only what cdkd has created since.
-//! `docs/history.md` has the rules.
+//! A rollback gives each logical id the very resource that it had in an earlier deploy, and deletes only what
+//! cdkd has created since. `docs/history.md` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,11 +18,11 @@ use crate::state::tree::NESTED;
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 
-/// What [`Step::why`] says of a resource that makes room for the one of the release.
+/// What [`Step::why`] says of a resource that makes room for the one of the earlier deploy.
 pub(super) const ROLLBACK: &str = "the rollback";
 
-/// The [identities](identity_of) of the resources of a release, by their ids.
-pub type ReleasedResources = BTreeMap<String, String>;
+/// The [identities](identity_of) of the resources of an earlier deploy, by their ids.
+pub type ResourceIdentities = BTreeMap<String, String>;
 
 /// Returns what tells a resource from all others of its region, whatever is updated and wherever it moves.
 pub fn identity_of(state: &ResourceState) -> String {
@@ -33,13 +33,13 @@ pub fn identity_of(state: &ResourceState) -> String {
 }
 
 /// Returns those resources of a record that a template has. Nested stacks count only by the resources in them.
-pub fn released_resources(record: &Record, is_wanted: impl Fn(&str) -> bool) -> ReleasedResources {
+pub fn resource_identities(record: &Record, is_wanted: impl Fn(&str) -> bool) -> ResourceIdentities {
     let wanted = record.resources().filter(|(id, state)| is_wanted(id) && state.resource_type() != NESTED);
     wanted.map(|(id, state)| (id.to_owned(), identity_of(state))).collect()
 }
 
 /// Returns the resources that a stack had when it published its revision, if its record tells.
-pub fn release_of(record: &Record) -> Option<ReleasedResources> {
+pub fn published_resources(record: &Record) -> Option<ResourceIdentities> {
     let deploy = record.deploy().unwrap_or_default();
     if deploy.revision.is_none() || !deploy.resources.is_empty() {
         let listed = deploy.resources.into_iter();
@@ -49,7 +49,7 @@ pub fn release_of(record: &Record) -> Option<ReleasedResources> {
     let is_at_rest = record.pending_states().next().is_none() && !record.has_unfinished_moves();
     let is_earlier = |id: &str| record.view(id).is_some_and(|state| state.origin().is_none());
     is_at_rest.then(|| {
-        released_resources(record, |id| is_earlier(id) && !deploy.left_over.iter().any(|left| left == id))
+        resource_identities(record, |id| is_earlier(id) && !deploy.left_over.iter().any(|left| left == id))
     })
 }
 
@@ -59,8 +59,8 @@ pub fn release_of(record: &Record) -> Option<ReleasedResources> {
 pub struct Restoration {
     #[serde(rename = "moment")]
     pub point: RollbackPoint,
-    pub resources: ReleasedResources,
-    /// By id, the resources of the release that have left the records and stayed in AWS.
+    pub resources: ResourceIdentities,
+    /// By id, the resources of the earlier deploy that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
     pub retained: BTreeMap<String, ResourceState>,
     /// The identities of the resources without an origin on record that an undone run has created.
@@ -71,7 +71,7 @@ pub struct Restoration {
     pub has_moves: bool,
 }
 
-/// Where a resource of the release is that its logical id does not have now.
+/// Where a resource of the earlier deploy is that its logical id does not have now.
 #[derive(Clone, Copy, Debug)]
 pub enum Earlier<'e> {
     /// It waits for its delete, under this logical id.
@@ -113,17 +113,18 @@ impl<'e> Earlier<'e> {
 }
 
 impl Restoration {
-    /// Whether a resource is the one that a logical id had in the release.
+    /// Whether a resource is the one that a logical id had in the earlier deploy.
     pub fn has(&self, id: &str, state: &ResourceState) -> bool {
         self.resources.get(id).is_some_and(|identity| *identity == identity_of(state))
     }
 
     fn has_anywhere(&self, state: &ResourceState) -> bool {
         let identity = identity_of(state);
-        self.resources.values().any(|released| *released == identity)
+        self.resources.values().any(|earlier| *earlier == identity)
     }
 
-    /// Returns the resource that a logical id had in the release, if it has another one or none now, and that one may still exist.
+    /// Returns the resource that a logical id had in the earlier deploy, if it has another one or none now,
+    /// and that one may still exist.
     pub fn earlier<'e>(&'e self, id: &str, record: &'e Record) -> Option<Earlier<'e>> {
         if record.view(id).is_some_and(|state| self.has(id, state)) {
             return None;
@@ -144,7 +145,7 @@ impl Restoration {
         {
             return true;
         }
-        // Today's value of an import or of an SSM parameter may need another resource than the release had.
+        // Today's value of an import or of an SSM parameter may need another resource than the earlier deploy had.
         if self.has_anywhere(state) {
             return !holds_data(type_name);
         }
@@ -197,7 +198,7 @@ impl Restoration {
 
     fn why_it_stays(&self, id: &str, state: &ResourceState) -> String {
         let why = if self.has_anywhere(state) {
-            "the release had it"
+            "the earlier deploy had it"
         } else if state.is_imported() {
             "it was imported"
         } else {
@@ -210,7 +211,7 @@ impl Restoration {
         )
     }
 
-    /// Returns a warning for each resource with data that stays in the place of the release's own, which is gone.
+    /// Returns a warning for each resource with data that stays in the place of the earlier deploy's own, which is gone.
     pub(super) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
         let is_replaced =
             |id: &str| applies.iter().any(|step| step.id == id && step.operation == Operation::Replace);
@@ -220,7 +221,7 @@ impl Restoration {
         let successors = record.resources().filter(is_successor).filter(|(id, _)| !is_replaced(id));
         let warning = |(id, state): (&str, &ResourceState)| {
             format!(
-                "`{id}` keeps `{}`, because the resource that it had in the release is gone",
+                "`{id}` keeps `{}`, because the resource that it had in the earlier deploy is gone",
                 state.physical_id()
             )
         };
@@ -238,10 +239,10 @@ pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
     }
 }
 
-/// Returns the error for a resource with data that the release had, and that does not fit what its template says today.
+/// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
 pub fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
-        "the release had `{}`, but today's value of {} needs another {}",
+        "the earlier deploy had `{}`, but today's value of {} needs another {}",
         state.physical_id(),
         because.join(", "),
         state.resource_type()
@@ -255,7 +256,7 @@ pub fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
 /// Returns the error for a resource with data that still exists, and that cdkd cannot take into use again.
 pub(super) fn cannot_return(state: &ResourceState) -> Error {
     let message = format!(
-        "the release had `{}`, which still exists, but cdkd cannot take a {} into use again",
+        "the earlier deploy had `{}`, which still exists, but cdkd cannot take a {} into use again",
         state.physical_id(),
         state.resource_type()
     );

@@ -40,7 +40,7 @@ pub enum RunKind {
 pub type Occasion = RunKind;
 
 impl RunKind {
-    /// Whether the run has brought a new release, as opposed to repeating one or going back to one.
+    /// Whether the run has brought a new revision, as opposed to repeating one or going back to one.
     pub const fn is_deploy(self) -> bool {
         matches!(self, Self::Deploy | Self::Adopt)
     }
@@ -144,7 +144,7 @@ pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -
 
 impl History {
     /// Whether a run has found the stack deployed. A rollback of that run has to bring it back, or to say why it cannot.
-    pub fn has_release(&self) -> bool {
+    pub fn was_deployed(&self) -> bool {
         self.entries.iter().any(|entry| entry.before != Before::New)
     }
 

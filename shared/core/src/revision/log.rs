@@ -1,4 +1,4 @@
-//! The log has a [release](crate::run::documents::release) for each run that has set out to change a stack. Unlike the
+//! The log has a [summary](crate::run::documents::deploy_summary) for each run that has set out to change a stack. Unlike the
 //! [histories](super::history) of the stacks, it outlives them.
 //!
 //! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
@@ -12,9 +12,9 @@ use crate::name::RecordKey;
 use crate::references::extract::digest;
 
 const DAY: i64 = 24 * 60 * 60 * 1000;
-/// How long a release stays in the log at least, in milliseconds.
+/// How long a summary stays in the log at least, in milliseconds.
 const SHORTEST_STAY: i64 = 90 * DAY;
-/// What follows the name of a run for the release before it.
+/// The suffix of a run's name that means the state just before that run.
 pub const BEFORE: &str = "~1";
 
 /// The moment to which stacks go back: just before a run, or just after it.
@@ -42,9 +42,9 @@ pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
     digest(&app.map_or_else(|| format!("by {started_by}"), |name| format!("app {name}")).into())
 }
 
-/// What the key of a release says.
+/// What the key of a summary says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReleaseKey {
+pub struct LogKey {
     /// When the run has locked its stacks, in milliseconds since 1970.
     pub at: i64,
     pub kind: RunKind,
@@ -53,7 +53,7 @@ pub struct ReleaseKey {
     pub run: String,
 }
 
-impl ReleaseKey {
+impl LogKey {
     /// Returns the key in the state bucket.
     pub fn place(&self, prefix: &str) -> String {
         let Self { at, kind, owner, run } = self;
@@ -90,7 +90,7 @@ pub struct LoggedRun {
     pub kind: RunKind,
     /// See [`owner_of`]. A run that is only in the histories has none.
     pub owner: Option<String>,
-    /// The key of its release, or else that of one of its entries.
+    /// The key of its summary, or else that of one of its entries.
     pub place: String,
     /// The stacks in whose histories it is, without those that have only followed.
     pub changed: BTreeSet<RecordKey>,
@@ -120,7 +120,7 @@ impl Log {
         let histories = history::of_listing(places.clone(), prefix);
         let mut runs = BTreeMap::new();
         for place in places {
-            let Some(ReleaseKey { at, kind, owner, run }) = ReleaseKey::parse(place, prefix) else {
+            let Some(LogKey { at, kind, owner, run }) = LogKey::parse(place, prefix) else {
                 continue;
             };
             let logged = LoggedRun {
@@ -178,7 +178,7 @@ impl Log {
         }
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
             if now - run.at >= SHORTEST_STAY && !is_reached(run) {
-                obsolete.releases.push(&run.place);
+                obsolete.summaries.push(&run.place);
             }
         }
         obsolete
@@ -189,6 +189,6 @@ impl Log {
 pub struct Obsolete<'l> {
     /// The stacks that are gone, and whose histories and revisions may go too.
     pub histories: Vec<&'l RecordKey>,
-    /// The keys of releases.
-    pub releases: Vec<&'l str>,
+    /// The keys of summaries.
+    pub summaries: Vec<&'l str>,
 }

@@ -116,7 +116,9 @@ impl Kind {
 
 /// Returns those objects of a stack that only concern its past: the history, and all revisions but the newest. Each object is given
 /// by its key and the time at which it was written.
-pub fn earlier_releases<'k>(objects: impl Iterator<Item = (&'k str, i64)> + Clone) -> BTreeSet<String> {
+pub fn objects_of_earlier_deploys<'k>(
+    objects: impl Iterator<Item = (&'k str, i64)> + Clone,
+) -> BTreeSet<String> {
     let is_in = |key: &str, folder: &str| {
         key.starts_with("cdkd-templates/") && key.rsplit('/').nth(1) == Some(folder)
     };
@@ -260,7 +262,7 @@ impl Inventory {
                 continue;
             }
             // A record can only be understood together with its template.
-            let earlier = earlier_releases(
+            let earlier = objects_of_earlier_deploys(
                 objects
                     .iter()
                     .filter(|object| object.current)

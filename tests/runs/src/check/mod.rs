@@ -2,6 +2,7 @@
 
 mod alarms;
 mod changes;
+mod deploys;
 mod held;
 mod leaving;
 mod owners;
@@ -9,7 +10,6 @@ mod parts;
 mod plans;
 mod reads;
 mod refusals;
-mod releases;
 mod restored;
 mod template;
 pub mod view;
@@ -19,8 +19,8 @@ use std::fmt;
 
 use serde_json::json;
 
+use self::deploys::PastDeploys;
 pub use self::refusals::Reason;
-use self::releases::Releases;
 use self::view::View;
 
 use crate::app::{STACKS, Source, Stack, StackName};
@@ -121,7 +121,7 @@ struct Known {
     /// Whether its app has told cdkd the dependencies of the version that it has published.
     has_dependencies_on_record: bool,
     /// The serials that its queues had when it was last deployed, by their paths, if that is certain.
-    released: Option<BTreeMap<String, u64>>,
+    published_queues: Option<BTreeMap<String, u64>>,
 }
 
 #[derive(Default)]
@@ -131,7 +131,7 @@ pub struct Checker {
     /// All stacks that were ever synthesized, by the number in their output.
     versions: Vec<Stack>,
     known: BTreeMap<StackName, Known>,
-    releases: Releases,
+    deploys: PastDeploys,
     /// The stacks that may change each resource, by its serial. It has several while it moves.
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The stacks that have ever had each resource, by its serial.
@@ -219,10 +219,10 @@ impl Checker {
     pub fn note_earlier_version(&mut self, account: &Account) {
         self.view = View::of(account);
         self.has_earlier_records = true;
-        self.releases.lose_revisions();
+        self.deploys.lose_revisions();
         for known in self.known.values_mut() {
             known.has_dependencies_on_record = false;
-            known.released = None;
+            known.published_queues = None;
         }
     }
 
@@ -311,7 +311,7 @@ impl Checker {
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
-        self.releases = scene.releases_after();
+        self.deploys = scene.deploys_after();
         self.known = known.into();
         self.note_imported(runs, &after);
         self.view = after;
@@ -319,14 +319,14 @@ impl Checker {
         Ok(reason)
     }
 
-    /// A rollback to a release in which a resource was forgotten forgets whatever has its logical id now.
+    /// A rollback to a deploy in which a resource was forgotten forgets whatever has its logical id now.
     fn note_forgotten(&mut self, runs: &[Run]) {
         for intent in runs
             .iter()
             .map(|run| &run.intent)
             .filter(|intent| intent.is_rollback() && intent.changes_resources())
         {
-            let (undoings, _) = self.releases.undoings(intent);
+            let (undoings, _) = self.deploys.undoings(intent);
             for stack in intent.stacks.iter().copied() {
                 for (path, id) in undoings.iter().flat_map(|undoing| undoing.forgotten(stack)) {
                     self.known.entry(stack).or_default().forgotten.insert(path.clone(), id.clone());
@@ -692,7 +692,7 @@ impl<'a> Scene<'a> {
             seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
         known.proxy_exports = self.proxy_exports(name);
         known.has_released_revision |= known.was_released;
-        known.released = self.released_after(name);
+        known.published_queues = self.published_queues_after(name);
         for run in &runs {
             let is_published =
                 run.intent.versions.get(&name).is_some_and(|version| seen.version == Some(*version));

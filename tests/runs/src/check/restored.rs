@@ -1,4 +1,5 @@
-//! Checks that a rollback returns the very queues that a release had, and deletes none that it has not got from an undone run.
+//! Checks that a rollback returns the very queues that an earlier deploy had, and deletes none that it has
+//! not got from an undone run.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +8,9 @@ use crate::app::{Kind, StackName};
 use crate::aws::cloud::{Operation, QUEUE};
 
 impl Scene<'_> {
-    /// Returns the serials of the queues of the release that a stack has after the runs, if they are certain.
-    pub(super) fn released_after(&self, stack: StackName) -> Option<BTreeMap<String, u64>> {
-        let known = self.checker.known(stack).released.clone();
+    /// Returns the serials of the queues of the revision that a stack has after the runs, if they are certain.
+    pub(super) fn published_queues_after(&self, stack: StackName) -> Option<BTreeMap<String, u64>> {
+        let known = self.checker.known(stack).published_queues.clone();
         let run = match self.runs_of(stack).as_slice() {
             [] => return known,
             [run] if run.intent.changes_resources() && !run.is_stopped => *run,
@@ -49,14 +50,14 @@ impl Scene<'_> {
             format!("{imported:?}")
         })?;
 
-        let (undoings, _) = self.checker.releases.undoings(intent);
+        let (undoings, _) = self.checker.deploys.undoings(intent);
         let [undoing] = undoings.as_slice() else { return Ok(()) };
         for stack in intent.stacks.iter().copied() {
-            for (path, serial) in undoing.released(stack).into_iter().flatten() {
+            for (path, serial) in undoing.published_queues(stack).into_iter().flatten() {
                 let detail = || format!("{stack}.{path} had the queue {serial}");
                 ensure(
                     !deleted.contains(serial),
-                    as_before("a rollback deletes a queue of its release"),
+                    as_before("a rollback deletes a queue of the earlier deploy"),
                     detail,
                 )?;
                 let Some((id, _)) =

@@ -446,7 +446,7 @@ impl Scene<'_> {
                         || imports.values().any(|values| values.len() != 1)
                         || self.checker.known(name).may_have_passing_value
                         // The record of an earlier version of cdkd does not say which values the stack has.
-                        || !self.checker.releases.has_revision(name)
+                        || !self.checker.deploys.has_revision(name)
                         || !self.outdated_reads(self.before, name).is_empty();
                 ensure(
                     !has_followed || may_be_stale || self.has_faults,

@@ -13,7 +13,7 @@ use crate::input::options::is_default;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::plan::ownership::has_generated_id;
-use crate::plan::restoration::{ReleasedResources, identity_of, release_of};
+use crate::plan::restoration::{ResourceIdentities, identity_of, published_resources};
 use crate::plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
 use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, RunKind};
@@ -69,9 +69,9 @@ pub struct Moved {
 pub struct StoredEntry {
     #[serde(flatten)]
     pub entry: Entry,
-    /// The resources of the release that the run has found, unless the record did not tell.
+    /// The resources of the revision that the run has found, unless the record did not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub found: Option<ReleasedResources>,
+    pub found: Option<ResourceIdentities>,
     /// What is to become of the resources that leave the stack, by their identities.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, Removal>,
@@ -113,7 +113,7 @@ impl Entry {
 
 impl StoredEntry {
     /// Returns the resources that were to leave the stack and stay in AWS because their create was undone: by this run if it is a
-    /// rollback, or else by that of a failed deploy, so that no release has had them.
+    /// rollback, or else by that of a failed deploy, so that no revision has had them.
     pub fn undone_creates(&self, kind: RunKind) -> impl Iterator<Item = &ResourceState> {
         let is_undone = move |identity: &String| {
             kind == RunKind::Rollback
@@ -205,7 +205,7 @@ impl StoredEntry {
         let settings = settings.unwrap_or_default();
         let stored = Self {
             entry,
-            found: release_of(record),
+            found: published_resources(record),
             removed: plan.steps().filter_map(removal).collect(),
             is_undone: false,
             rollback_triggers: settings.rollback_triggers,

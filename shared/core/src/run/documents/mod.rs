@@ -4,6 +4,6 @@ pub mod adoption;
 pub mod assembly;
 pub mod assets;
 pub mod config;
+pub mod deploy_summary;
 pub mod history;
-pub mod release;
 pub mod saved_plan;

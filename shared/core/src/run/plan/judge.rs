@@ -311,10 +311,10 @@ impl RunPlan<'_> {
             Action::Rollback if stack.record().is_new() => None,
             Action::Rollback => {
                 let restoration = self.deployments().find_map(|deployment| deployment.stack.restoration());
-                let release =
+                let rollback_to =
                     restoration.map_or_else(|| "RUN~1".to_owned(), |restoration| restoration.point.name());
                 Some(error.hint(format!(
-                    "name only the other stacks, or deploy it without the protection and then run `cdkdctl rollback --to {release}`"
+                    "name only the other stacks, or deploy it without the protection and then run `cdkdctl rollback --to {rollback_to}`"
                 )))
             }
             Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(

@@ -13,7 +13,7 @@ use crate::digest::Digest;
 use crate::error::Result;
 use crate::name::RecordKey;
 use crate::plan::provenance::{Tracer, fingerprint};
-use crate::plan::restoration::{ReleasedResources, released_resources};
+use crate::plan::restoration::{ResourceIdentities, resource_identities};
 use crate::plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
 use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
@@ -43,7 +43,7 @@ pub struct Evaluation {
     /// What becomes [`Deploy::left_over`].
     unwanted: Vec<String>,
     /// What becomes [`Deploy::resources`].
-    resources: ReleasedResources,
+    resources: ResourceIdentities,
     /// Whether the run is a rollback.
     goes_back: bool,
     /// What the stack is deployed from. It has to be stored before the records are.
@@ -80,7 +80,7 @@ impl Evaluation {
             captured,
             adopted: BTreeSet::new(),
             unwanted,
-            resources: released_resources(record, wanted),
+            resources: resource_identities(record, wanted),
             goes_back: false,
             revision: None,
         }

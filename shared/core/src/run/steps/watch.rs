@@ -127,7 +127,7 @@ impl RollbackReport {
                 "the rollback has undone this run, but not the earlier one that has ended while it watched {}",
                 list(staged)
             );
-            Some((message, "`cdkdctl rollback` goes back to the last release".to_owned()))
+            Some((message, "`cdkdctl rollback` undoes the last deploy".to_owned()))
         } else {
             None
         };

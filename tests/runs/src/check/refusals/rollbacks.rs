@@ -2,10 +2,10 @@
 
 use super::PlannedStacks;
 use crate::app::{Kind, Source, StackName};
-use crate::check::releases::Undoing;
+use crate::check::deploys::Undoing;
 
 impl PlannedStacks<'_> {
-    /// Whether an export names a queue in whose place a rollback puts that of the release, which still exists.
+    /// Whether an export names a queue in whose place a rollback puts that of the earlier deploy, which still exists.
     pub(super) fn gets_earlier_queue(&self, stack: StackName, export: &str) -> bool {
         let checker = self.scene.checker;
         let before = self.scene.before;
@@ -21,24 +21,24 @@ impl PlannedStacks<'_> {
             let earlier = before.resources.iter().find(|(_, resource)| resource.serial == *serial);
             current.zip(earlier).is_some_and(|(current, (earlier, _))| current != earlier)
         };
-        let (undoings, _) = checker.releases.undoings(intent);
-        undoings.iter().filter_map(|undoing| undoing.released(stack)).flatten().any(returns)
+        let (undoings, _) = checker.deploys.undoings(intent);
+        undoings.iter().filter_map(|undoing| undoing.published_queues(stack)).flatten().any(returns)
     }
 
     pub(super) fn refuses_rollback(&self, code: &str) -> bool {
         let checker = self.scene.checker;
         let intent = &self.run.intent;
-        let (undoings, may_lack_run) = checker.releases.undoings(intent);
+        let (undoings, may_lack_run) = checker.deploys.undoings(intent);
         let any = |has: &dyn Fn(&Undoing<'_>, StackName) -> bool| {
             undoings.iter().any(|undoing| undoing.stacks().any(|stack| has(undoing, stack)))
         };
         match code {
             "StackNotFound" => {
-                intent.named_stacks().iter().any(|name| checker.releases.may_lack_history(*name))
+                intent.named_stacks().iter().any(|name| checker.deploys.may_lack_history(*name))
             }
             "CannotRollBack" => {
                 may_lack_run
-                    || checker.releases.may_be_ambiguous(intent)
+                    || checker.deploys.may_be_ambiguous(intent)
                     || undoings.iter().any(Undoing::may_be_impossible)
                     || self.names_queue_by_other_stack()
                     || intent.moves && self.planned.keys().any(|name| !checker.is_plain(*name))

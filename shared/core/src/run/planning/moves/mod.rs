@@ -29,7 +29,7 @@ pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
-use crate::plan::restoration::ReleasedResources;
+use crate::plan::restoration::ResourceIdentities;
 use crate::plan::snapshots::has_sources;
 use crate::plan::{Operation, Plan, identity, is_wanted_in};
 use crate::provider::single_resource_stack;
@@ -193,7 +193,7 @@ struct MovingStack {
     /// these ids.
     strays: Vec<(String, ResourceState)>,
     /// In a rollback, the resources to which the stack goes back.
-    released: Option<ReleasedResources>,
+    earlier_resources: Option<ResourceIdentities>,
 }
 
 impl MovingStack {
@@ -268,7 +268,7 @@ impl Mover {
                 wanted: wanted.collect(),
                 nested: nested.collect(),
                 strays: Vec::new(),
-                released: stack.restoration().map(|restoration| restoration.resources.clone()),
+                earlier_resources: stack.restoration().map(|restoration| restoration.resources.clone()),
             })
         };
         let stacks = stacks.iter().map(stack).collect::<Result<_>>()?;

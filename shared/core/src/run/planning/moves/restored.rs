@@ -1,4 +1,4 @@
-//! A [rollback](crate::plan::restoration) moves each resource back to the place that it had in the release.
+//! A [rollback](crate::plan::restoration) moves each resource back to the place that it had in the earlier deploy.
 
 use super::{Move, Mover, MovingStack, describe};
 use crate::error::{Code, Error};
@@ -7,13 +7,15 @@ use crate::resource_types::holds_data;
 use crate::state::{ResourceLocation, ResourceState};
 
 impl MovingStack {
-    /// Whether the stack goes back to a release in which a logical id did not have this resource.
+    /// Whether the stack goes back to a deploy in which a logical id did not have this resource.
     pub(super) fn is_displaced(&self, id: &str, state: &ResourceState) -> bool {
-        self.released.as_ref().is_some_and(|released| released.get(id) != Some(&identity_of(state)))
+        self.earlier_resources
+            .as_ref()
+            .is_some_and(|earlier_resources| earlier_resources.get(id) != Some(&identity_of(state)))
     }
 }
 
-/// A resource that is not where the release had it.
+/// A resource that is not where the earlier deploy had it.
 struct Misplaced<'m> {
     stack: &'m MovingStack,
     id: &'m str,
@@ -28,7 +30,7 @@ impl Mover {
         let mut moves = Vec::new();
         let mut errors = Vec::new();
         for target in &self.stacks {
-            for (id, identity) in target.released.iter().flatten() {
+            for (id, identity) in target.earlier_resources.iter().flatten() {
                 let current = target.record.view(id);
                 if current.is_some_and(|state| identity_of(state) == *identity) {
                     continue;
@@ -67,7 +69,7 @@ impl Mover {
         for stack in &self.stacks {
             let live = stack.record.resources().filter(|(id, state)| stack.is_displaced(id, state));
             let pending = stack.record.pending_states().filter(|(_, state)| state.destination().is_none());
-            let pending = stack.released.is_some().then_some(pending).into_iter().flatten();
+            let pending = stack.earlier_resources.is_some().then_some(pending).into_iter().flatten();
             for (is_pending, (id, state)) in
                 live.map(|entry| (false, entry)).chain(pending.map(|entry| (true, entry)))
             {
@@ -88,5 +90,5 @@ impl Mover {
 
 fn cannot_move_back(from: &ResourceLocation, to: &ResourceLocation, why: &str) -> Error {
     Error::new(Code::CannotRollBack, format!("`{from}` cannot move back to `{to}`, because {why}"))
-        .hint("go back to a later release first; `cdkdctl history` lists them")
+        .hint("go back to a later deploy first; `cdkdctl history` lists them")
 }

@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use super::{Returning, refusal};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region, StackName};
-use crate::plan::restoration::{ReleasedResources, Restoration, identity_of, release_of};
+use crate::plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
 use crate::plan::{Operation, replacement_policy};
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
@@ -58,7 +58,7 @@ pub fn restorations(
     Error::all(errors).map(|()| restorations)
 }
 
-/// Lets the resources that the input names take the places of the release's own.
+/// Lets the resources that the input names take the places of the earlier deploy's own.
 fn take_given(
     restoration: &mut Restoration,
     stack: &Returning,
@@ -81,12 +81,12 @@ impl Returning {
         self.revision.as_ref()?.templates.get(path)?["Resources"][logical_id]["Type"].as_str()
     }
 
-    /// Returns the resources of the release, if the history or the record lists them.
-    fn listed(&self) -> Option<ReleasedResources> {
+    /// Returns the resources of the earlier deploy, if the history or the record lists them.
+    fn listed(&self) -> Option<ResourceIdentities> {
         match self.undone.first() {
-            _ if self.revision.is_none() => Some(ReleasedResources::new()),
+            _ if self.revision.is_none() => Some(ResourceIdentities::new()),
             Some((_, first)) => first.found.clone(),
-            None => release_of(&self.record),
+            None => published_resources(&self.record),
         }
     }
 }
@@ -199,12 +199,12 @@ impl<'p> Past<'p> {
         self.stacks.iter().flat_map(of)
     }
 
-    /// Returns the resources that a stack had in the release.
-    fn resources(&self, name: &StackName, stack: &Returning) -> ReleasedResources {
+    /// Returns the resources that a stack had in the earlier deploy.
+    fn resources(&self, name: &StackName, stack: &Returning) -> ResourceIdentities {
         if let Some(listed) = stack.listed() {
             return listed;
         }
-        let mut resources = ReleasedResources::new();
+        let mut resources = ResourceIdentities::new();
         for (_, state, way) in
             self.current().filter(|(_, _, way)| way.first.stack == *name && way.last_step.is_none())
         {
@@ -228,11 +228,11 @@ impl<'p> Past<'p> {
         log.histories.contains_key(&RecordKey::new(name.clone(), self.region.clone()))
     }
 
-    /// Returns the resources of the release that have left the records and stayed in AWS, by their ids.
+    /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their ids.
     fn retained(
         &self,
         name: &StackName,
-        resources: &ReleasedResources,
+        resources: &ResourceIdentities,
         log: &Log,
     ) -> BTreeMap<String, ResourceState> {
         let mut retained = BTreeMap::new();
@@ -274,7 +274,7 @@ impl<'p> Past<'p> {
         unknown.filter(|(.., way)| is_created(way)).map(|(_, state, _)| identity_of(state)).collect()
     }
 
-    /// Refuses to create a twin of each resource of the release that has moved to a stack outside of the rollback.
+    /// Refuses to create a twin of each resource of the earlier deploy that has moved to a stack outside of the rollback.
     fn refusals_of_departures(&self, name: &StackName, restoration: &Restoration, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
         for (id, identity) in

@@ -10,8 +10,8 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, History, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::run::documents::history::StoredEntry;
-use crate::run::documents::release::{Release, ReleasedStack};
 use crate::run::planning::moves::former::partners;
 use crate::state::Record;
 
@@ -19,7 +19,7 @@ use crate::state::Record;
 pub struct RollbackScope<'a> {
     pub log: &'a Log,
     pub run: &'a LoggedRun,
-    pub release: &'a Release,
+    pub summary: &'a DeploySummary,
     pub point: RollbackPoint,
     /// Whether only this run is to be undone. That concerns only the stacks which it has changed.
     pub is_last: bool,
@@ -53,12 +53,12 @@ fn owner_of(record: &Record, undone: &[(EntryKey, StoredEntry)]) -> Option<Strin
 }
 
 impl<'a> RollbackScope<'a> {
-    fn is_of_release(&self, key: &RecordKey) -> bool {
-        self.run.changed.contains(key) || !self.is_last && self.release.stack(key).is_some()
+    fn is_of_deploy(&self, key: &RecordKey) -> bool {
+        self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
     }
 
-    /// Whether a stack of the release existed at the rollback point.
-    const fn existed(&self, stack: &ReleasedStack) -> bool {
+    /// Whether a stack of the target deploy existed at the rollback point.
+    const fn existed(&self, stack: &LoggedStack) -> bool {
         if self.point.is_before { !stack.is_new } else { !stack.leaves }
     }
 
@@ -66,7 +66,7 @@ impl<'a> RollbackScope<'a> {
         !self.named.patterns.is_empty()
     }
 
-    /// Returns the runs that have created stacks since, which may have [joined](Self::has_joined) the release.
+    /// Returns the runs that have created stacks since, which may have [joined](Self::has_joined) the target deploy.
     pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
         if self.is_last || self.names_stacks() {
             return Vec::new();
@@ -76,26 +76,27 @@ impl<'a> RollbackScope<'a> {
                 self.point.undone(key, history).ok()?.first().filter(|entry| entry.before == Before::New)?;
             Some((key, self.log.run_of(first)?))
         };
-        self.log.histories.iter().filter(|(key, _)| !self.is_of_release(key)).filter_map(creator).collect()
+        self.log.histories.iter().filter(|(key, _)| !self.is_of_deploy(key)).filter_map(creator).collect()
     }
 
-    /// Whether a stack that a later run has created belongs to the release: that run is of the same app, has one of the release's
-    /// stacks, and the stack is in one of their stages. Another app may depend on these, so without a name the run must have chosen one.
-    pub fn has_joined(&self, key: &RecordKey, later: &Release) -> bool {
+    /// Whether a stack that a later run has created belongs to the target deploy: that run is of the same
+    /// app, has one of the target deploy's stacks, and the stack is in one of their stages. Another app may
+    /// depend on these, so without a name the run must have chosen one.
+    pub fn has_joined(&self, key: &RecordKey, later: &DeploySummary) -> bool {
         let Some(created) = later.stack(key) else { return false };
         let is_own =
-            |stack: &ReleasedStack| self.release.stack(&stack.key()).is_some_and(|own| !own.is_dependency);
-        let is_same_app = match (&self.release.app, &later.app) {
+            |stack: &LoggedStack| self.summary.stack(&stack.key()).is_some_and(|own| !own.is_dependency);
+        let is_same_app = match (&self.summary.app, &later.app) {
             (Some(app), Some(other)) => app == other && later.stacks.iter().any(is_own),
             _ => later.chosen().any(is_own),
         };
-        is_same_app && self.release.stacks.iter().any(|stack| stack.stage == created.stage)
+        is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
     }
 
     /// Returns the stacks that may go back, each with its history.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
         let is_meant =
-            |key: &RecordKey| self.names_stacks() || self.is_of_release(key) || joined.contains(key);
+            |key: &RecordKey| self.names_stacks() || self.is_of_deploy(key) || joined.contains(key);
         self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_meant(key)).collect()
     }
 
@@ -133,7 +134,7 @@ impl<'a> RollbackScope<'a> {
 
     fn is_other_stack(&self, key: &RecordKey, undone: &[(EntryKey, StoredEntry)]) -> bool {
         let Some((first, _)) = undone.first() else { return false };
-        let is_member = self.release.stack(key).is_some_and(|stack| self.existed(stack));
+        let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
         if first.before == Before::New && !self.point.is_of(first) && is_member {
             return true;
         }
@@ -141,7 +142,7 @@ impl<'a> RollbackScope<'a> {
         undone.windows(2).any(|pair| {
             let [(_, last), (next, created)] = pair else { return false };
             let is_of_app =
-                |other: RecordKey| other != *key && self.release.chosen().any(|stack| stack.key() == other);
+                |other: RecordKey| other != *key && self.summary.chosen().any(|stack| stack.key() == other);
             let is_same_app = match (&created.entry.app, &last.entry.app) {
                 (Some(app), Some(earlier)) => app == earlier,
                 _ => created.entry.keys().any(is_of_app),
@@ -155,14 +156,14 @@ impl<'a> RollbackScope<'a> {
 
     fn is_of_other_app(&self, key: &RecordKey, record: &Record, undone: &[(EntryKey, StoredEntry)]) -> bool {
         let owner = owner_of(record, undone);
-        let member = self.release.stack(key);
+        let member = self.summary.stack(key);
         let is_chosen = member.is_none_or(|stack| !stack.is_dependency);
-        // The caller's app counts only for a release from before it had a name. Otherwise the rollback of a pull request, started in
+        // The caller's app counts only for a deploy from before it had a name. Otherwise the rollback of a pull request, started in
         // the folder of the app, would undo the deploys of production.
         let is_of_caller = owner.is_some()
             && owner.as_deref() == self.app
-            && (self.release.app.is_none() && is_chosen || self.names_stacks());
-        let is_own = owner == self.release.app
+            && (self.summary.app.is_none() && is_chosen || self.names_stacks());
+        let is_own = owner == self.summary.app
             || is_of_caller
             || owner.is_none() && is_chosen
             || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
@@ -176,7 +177,7 @@ impl<'a> RollbackScope<'a> {
         !is_own && !deploys.all(is_by_app)
     }
 
-    /// Refuses to take the release of another app back for a caller who has named only an app.
+    /// Refuses to take the deploy of another app back for a caller who has named only an app.
     ///
     /// # Errors
     /// Returns `CannotRollBack`.
@@ -188,10 +189,10 @@ impl<'a> RollbackScope<'a> {
             return Ok(());
         }
         let is_own = |stack: &Returning| owner_of(&stack.record, &stack.undone).as_deref() == Some(app);
-        if self.release.app.as_deref() == Some(app) || stacks.values().any(is_own) {
+        if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_own) {
             return Ok(());
         }
-        Err(refusal(format!("the run `{}` is no release of the app `{app}`", self.run.name))
+        Err(refusal(format!("the run `{}` is not a deploy of the app `{app}`", self.run.name))
             .hint("run the command in the folder of its own app, or name the stacks"))
     }
 
@@ -207,9 +208,9 @@ impl<'a> RollbackScope<'a> {
         }
     }
 
-    /// Returns a warning for each stack of the release that a run has changed since, and that the input does not select.
+    /// Returns a warning for each stack of the target deploy that a run has changed since, and that the input does not select.
     pub fn unselected(&self) -> Vec<String> {
-        let histories = self.log.histories.iter().filter(|(key, _)| self.release.stack(key).is_some());
+        let histories = self.log.histories.iter().filter(|(key, _)| self.summary.stack(key).is_some());
         let left =
             histories.filter(|(key, history)| !self.named.have(key) && self.point.has_changed(key, history));
         left.map(|(key, _)| self.left_behind(key, "it is not selected")).collect()
@@ -218,12 +219,12 @@ impl<'a> RollbackScope<'a> {
     /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,
     /// unless they have a record.
     pub fn without_history(&self) -> Vec<RecordKey> {
-        let keys = self.release.stacks.iter().filter(|stack| self.existed(stack)).map(ReleasedStack::key);
+        let keys = self.summary.stacks.iter().filter(|stack| self.existed(stack)).map(LoggedStack::key);
         keys.filter(|key| !self.log.histories.contains_key(key)).collect()
     }
 
     pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
-        format!("{key} does not go back with the release of the run `{}`: {why}", self.run.name)
+        format!("{key} does not go back with the other stacks of the run `{}`: {why}", self.run.name)
     }
 
     /// Returns the other stacks of the unfinished moves of a rollback's stacks. A run makes its moves before any stack has an entry.
@@ -245,17 +246,17 @@ impl<'a> RollbackScope<'a> {
     ///
     /// # Errors
     /// Returns `CannotRollBack`.
-    pub fn check_has_release(&self, stacks: &BTreeMap<RecordKey, Returning>) -> Result<()> {
-        let is_gone = |stack: &ReleasedStack| {
-            stacks.get(&stack.key()).is_some_and(|released| released.revision.is_none())
+    pub fn check_has_earlier_deploy(&self, stacks: &BTreeMap<RecordKey, Returning>) -> Result<()> {
+        let is_gone = |stack: &LoggedStack| {
+            stacks.get(&stack.key()).is_some_and(|returning| returning.revision.is_none())
         };
         let is_first =
-            stacks.values().all(|stack| stack.revision.is_none()) && self.release.stacks.iter().all(is_gone);
+            stacks.values().all(|stack| stack.revision.is_none()) && self.summary.stacks.iter().all(is_gone);
         if !is_first || stacks.values().all(|stack| stack.record.is_new()) {
             return Ok(());
         }
         let message = format!(
-            "the run `{}` has created all of its stacks, so there is no earlier release",
+            "the run `{}` has created all of its stacks, so there is no earlier deploy",
             self.run.name
         );
         Err(refusal(message).hint("`cdkdctl destroy` removes them"))

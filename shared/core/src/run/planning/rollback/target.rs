@@ -10,25 +10,26 @@ use crate::name::{RecordKey, Region};
 use crate::references::abridged;
 use crate::revision::history::RunKind;
 use crate::revision::log::{BEFORE, Log, LoggedRun, RollbackPoint, owner_of};
-use crate::run::documents::release::{Release, ReleasedStack};
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 
 /// How many characters of the name of a run are enough, if no other begins with them.
 const SHORTEST: usize = 8;
-/// How many releases are read to find the last deploy.
+/// How many summaries are read to find the last deploy.
 const SEARCHED: usize = 500;
-/// How many releases, and how many stacks of each, a refusal names.
+/// How many apps, and how many stacks of each, a refusal names.
 const NAMED: usize = 5;
 
-/// A run with its release.
-pub type ReadRun<'l> = (&'l LoggedRun, Release);
+/// A run with its summary.
+pub type ReadRun<'l> = (&'l LoggedRun, DeploySummary);
 
 impl Log {
     /// Finds the run that an input names, and the moment before or after it.
     ///
     /// # Errors
     /// Returns `CannotRollBack` unless exactly one name fits.
-    pub fn find(&self, release: &str) -> Result<(&LoggedRun, RollbackPoint)> {
-        let (name, is_before) = release.strip_suffix(BEFORE).map_or((release, false), |name| (name, true));
+    pub fn find(&self, rollback_to: &str) -> Result<(&LoggedRun, RollbackPoint)> {
+        let (name, is_before) =
+            rollback_to.strip_suffix(BEFORE).map_or((rollback_to, false), |name| (name, true));
         let is_exact = self.runs.iter().any(|run| run.name == name);
         let fits = |run: &&LoggedRun| {
             run.name == name || !is_exact && name.len() >= SHORTEST && run.name.starts_with(name)
@@ -46,14 +47,14 @@ impl Log {
 
     /// Returns the stacks that a run has changed, or was about to. Those that are gone, or were never created, have no entry of it.
     fn touched(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
-        let (run, release) = read;
+        let (run, summary) = read;
         let would_have_entry = |key: &RecordKey| {
             self.histories
                 .get(key)
                 .and_then(|history| history.entries.first())
                 .is_some_and(|first| first.at < run.at)
         };
-        let planned = release.stacks.iter().filter(|stack| stack.changes).map(ReleasedStack::key);
+        let planned = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
         planned.filter(|key| !would_have_entry(key)).chain(run.changed.iter().cloned()).collect()
     }
 }
@@ -104,7 +105,7 @@ impl LastDeploy {
         Self { deployer, stacks: NamedStacks::of(input) }
     }
 
-    /// Returns the runs whose releases [`Self::choose`] needs, the last one first.
+    /// Returns the runs whose summaries [`Self::choose`] needs, the last one first.
     pub fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         let mut candidates = Vec::new();
         for run in log.runs.iter().filter(|run| run.is_deploy() || run.kind == RunKind::Rollback) {
@@ -146,11 +147,11 @@ impl LastDeploy {
         Ok(last)
     }
 
-    fn has_made(&self, release: &Release) -> bool {
+    fn has_made(&self, summary: &DeploySummary) -> bool {
         match &self.deployer {
             Deployer::Anybody => true,
-            Deployer::App(name) => release.app.as_ref() == Some(name),
-            Deployer::Caller(name) => !name.is_empty() && release.claims.started_by == *name,
+            Deployer::App(name) => summary.app.as_ref() == Some(name),
+            Deployer::Caller(name) => !name.is_empty() && summary.claims.started_by == *name,
         }
     }
 
@@ -164,12 +165,15 @@ impl LastDeploy {
             .hint("name the stacks, or a run with `--to`; `cdkdctl history` lists them")
     }
 
-    /// Refuses to go forward: the last rollback of these stacks has gone back to a release before the one that the deploy has found.
+    /// Refuses to undo the last deploy if a rollback has already gone back further. The stacks would move
+    /// forward again.
     fn check_is_not_undone(&self, log: &Log, last: &ReadRun<'_>, read: &[ReadRun<'_>]) -> Result<()> {
         let (deploy, _) = last;
         for key in log.touched(last).iter().filter(|key| self.stacks.have(key)) {
             let mut later = read.iter().filter(|(run, _)| run.at > deploy.at && run.changed.contains(key));
-            let Some((rollback, Release { returns_to: Some(point), .. })) = later.next() else { continue };
+            let Some((rollback, DeploySummary { returns_to: Some(point), .. })) = later.next() else {
+                continue;
+            };
             let undone = log
                 .histories
                 .get(key)
@@ -181,7 +185,7 @@ impl LastDeploy {
                     rollback.name
                 );
                 return Err(refusal(message)
-                    .hint(format!("name the release that you want, such as `--to {}`", point.name())));
+                    .hint(format!("name the deploy that you want, such as `--to {}`", point.name())));
             }
         }
         Ok(())
@@ -197,11 +201,11 @@ fn check_one_app(log: &Log, deploys: &[&ReadRun<'_>]) -> Result<()> {
         stacks: BTreeSet<RecordKey>,
     }
     let mut apps: Vec<App<'_>> = Vec::new();
-    for (run, release) in deploys.iter().rev() {
+    for (run, summary) in deploys.iter().rev() {
         let mut app = App {
             last: run,
-            names: release.app.iter().collect(),
-            stacks: release.chosen().map(ReleasedStack::key).collect(),
+            names: summary.app.iter().collect(),
+            stacks: summary.chosen().map(LoggedStack::key).collect(),
         };
         let is_same = |other: &mut App<'_>| {
             !other.names.is_disjoint(&app.names) || !other.stacks.is_disjoint(&app.stacks)

@@ -8,8 +8,8 @@ use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
 use crate::plan::restoration::{Restoration, identity_of};
 use crate::revision::history::{Before, RunKind};
-use crate::revision::log::{Log, ReleaseKey, owner_of};
-use crate::run::documents::release::Release;
+use crate::revision::log::{Log, LogKey, owner_of};
+use crate::run::documents::deploy_summary::DeploySummary;
 use crate::state::{AppMembership, Deploy, ResourceState};
 
 const QUEUE: &str = "AWS::SQS::Queue";
@@ -31,7 +31,7 @@ fn revision() -> Before {
 #[derive(Default)]
 struct Account {
     places: Vec<String>,
-    releases: BTreeMap<i64, Release>,
+    summaries: BTreeMap<i64, DeploySummary>,
 }
 
 impl Account {
@@ -51,9 +51,9 @@ impl Account {
             }
         }
         let run = entry_key(at, kind, Before::New).run;
-        self.places.push(ReleaseKey { at, kind, owner: owner_of(app, "ci"), run }.place("cdkd"));
-        let release = json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed });
-        self.releases.insert(at, serde_json::from_value(release).unwrap());
+        self.places.push(LogKey { at, kind, owner: owner_of(app, "ci"), run }.place("cdkd"));
+        let summary = json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed });
+        self.summaries.insert(at, serde_json::from_value(summary).unwrap());
         self
     }
 
@@ -70,16 +70,16 @@ impl Account {
         let patterns = stacks.iter().map(|&name| name.to_owned()).collect();
         let search = LastDeploy { deployer, stacks: NamedStacks { patterns, region: None } };
         let read: Vec<_> =
-            search.candidates(&log).into_iter().map(|run| (run, self.releases[&run.at].clone())).collect();
+            search.candidates(&log).into_iter().map(|run| (run, self.summaries[&run.at].clone())).collect();
         search.choose(&log, &read).map(|(run, _)| run.at)
     }
 
-    fn scope<'a>(&'a self, log: &'a Log, release: &str) -> RollbackScope<'a> {
-        let (run, point) = log.find(release).unwrap();
+    fn scope<'a>(&'a self, log: &'a Log, rollback_to: &str) -> RollbackScope<'a> {
+        let (run, point) = log.find(rollback_to).unwrap();
         RollbackScope {
             log,
             run,
-            release: &self.releases[&run.at],
+            summary: &self.summaries[&run.at],
             point,
             is_last: false,
             named: NamedStacks::default(),
@@ -100,8 +100,8 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
         .deploy(3, None, &["~B"])
         .deploy(4, None, &["~A"]);
     let log = account.log();
-    let undone = |release: &str, stack: &str, history: &History| {
-        let (_, point) = log.find(release).unwrap();
+    let undone = |rollback_to: &str, stack: &str, history: &History| {
+        let (_, point) = log.find(rollback_to).unwrap();
         point
             .undone(&key(stack), history)
             .map(|entries| entries.iter().map(|entry| entry.at).collect::<Vec<_>>())
@@ -112,11 +112,11 @@ fn a_stack_goes_back_to_a_moment_also_if_that_run_has_not_changed_it() {
         ("run-of-2~1", "A", &[2, 4]),
         ("run-of-4~1", "B", &[]),
     ];
-    for (release, stack, expected) in table {
+    for (rollback_to, stack, expected) in table {
         assert_eq!(
-            undone(release, stack, &log.histories[&key(stack)]).unwrap(),
+            undone(rollback_to, stack, &log.histories[&key(stack)]).unwrap(),
             expected,
-            "{release} {stack}"
+            "{rollback_to} {stack}"
         );
     }
     for unknown in ["run-of-5", "run-of-", "run"] {
@@ -162,17 +162,17 @@ fn undoing_the_last_deploy_never_goes_forward() {
         .deploy(2, shop, &["~A"])
         .deploy(3, shop, &["~A"])
         .run(4, RunKind::Rollback, shop, &["~A"]);
-    for (release, is_refused) in
+    for (rollback_to, is_refused) in
         [("run-of-3~1", false), ("run-of-2", false), ("run-of-3", false), ("run-of-1", true)]
     {
-        let point = account.log().find(release).unwrap().1;
-        account.releases.get_mut(&4).unwrap().returns_to = Some(point);
-        assert_eq!(account.last_deploy(app("shop"), &[]).is_err(), is_refused, "{release}");
+        let point = account.log().find(rollback_to).unwrap().1;
+        account.summaries.get_mut(&4).unwrap().returns_to = Some(point);
+        assert_eq!(account.last_deploy(app("shop"), &[]).is_err(), is_refused, "{rollback_to}");
     }
 }
 
 #[test]
-fn a_later_stack_joins_only_the_release_of_its_own_app() {
+fn a_later_stack_joins_only_the_deploy_of_its_own_app() {
     let table: [(_, _, &[&str], _); 5] = [
         (Some("shop"), Some("shop"), &["&Shop", "+Extra"], true),
         (Some("shop"), Some("blog"), &["&Shop", "+Extra"], false),
@@ -185,7 +185,7 @@ fn a_later_stack_joins_only_the_release_of_its_own_app() {
         let log = account.log();
         let scope = account.scope(&log, "run-of-1");
         assert_eq!(scope.creators().len(), 1);
-        assert_eq!(scope.has_joined(&key("Extra"), &account.releases[&2]), joins, "{later:?} {stacks:?}");
+        assert_eq!(scope.has_joined(&key("Extra"), &account.summaries[&2]), joins, "{later:?} {stacks:?}");
     }
 }
 
@@ -223,7 +223,7 @@ fn the_history_of_a_pruned_stack_stays_while_its_app_can_go_back_there() {
         let found = log.obsolete(|stack| *stack == key(deployed), now);
         (
             found.histories.iter().map(|history| history.stack.to_string()).collect::<Vec<_>>().join(" "),
-            found.releases.len(),
+            found.summaries.len(),
         )
     };
     assert_eq!(obsolete("A", 100 * DAY), (String::new(), 0));
@@ -274,7 +274,7 @@ fn restoration(stacks: &[(RecordKey, Returning)], given: &Given) -> Result<Resto
 }
 
 #[test]
-fn a_resource_of_the_release_is_found_wherever_it_has_gone() {
+fn a_resource_of_the_deploy_is_found_wherever_it_has_gone() {
     let identity = identity_of(&queue("first"));
     let entry = |removal: Value| json!({ "found": { "X": identity }, "removed": { &identity: removal } });
     let of = |removals: &[Value]| {

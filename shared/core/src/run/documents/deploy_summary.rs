@@ -1,4 +1,5 @@
-//! A release in the [log](crate::revision::log): which stacks a run had, and what it was about to do with each.
+//! The summary of a run in the [log](crate::revision::log): which stacks it had, and what it was about to do
+//! with each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::input::options::is_default;
 use crate::name::RecordKey;
 use crate::references::edges::{Edge, EdgeKind};
 use crate::references::imports::Reads;
-use crate::revision::log::{LoggedRun, ReleaseKey, RollbackPoint, owner_of};
+use crate::revision::log::{LogKey, LoggedRun, RollbackPoint, owner_of};
 use crate::run::plan::{Deployment, RunPlan, StackReason};
 use crate::run::queue::order::id;
 use crate::state::Record;
@@ -21,17 +22,17 @@ use crate::state::Record;
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Release {
+pub struct DeploySummary {
     pub claims: Claims,
     /// The name of the app whose stacks the input has chosen.
     pub app: Option<String>,
     /// The stacks in their order, without followers.
-    pub stacks: Vec<ReleasedStack>,
+    pub stacks: Vec<LoggedStack>,
     /// If the run is a rollback, the moment to which it goes back. It undoes the later runs.
     pub returns_to: Option<RollbackPoint>,
 }
 
-impl Format for Release {
+impl Format for DeploySummary {
     const VERSION: u64 = 1;
 }
 
@@ -43,7 +44,7 @@ impl Format for Release {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
-pub struct ReleasedStack {
+pub struct LoggedStack {
     #[serde(flatten)]
     pub place: StackOfLevel,
     /// The app that owns the stack.
@@ -62,22 +63,22 @@ pub struct ReleasedStack {
     pub depended_on: BTreeSet<RecordKey>,
 }
 
-impl ReleasedStack {
+impl LoggedStack {
     pub fn key(&self) -> RecordKey {
         self.place.key()
     }
 }
 
-impl Release {
-    /// Returns the release of a run, unless its plan changes nothing.
+impl DeploySummary {
+    /// Returns the summary of a run, unless its plan changes nothing.
     ///
     /// # Errors
     /// Returns the errors of [`StoredEntry::of`].
-    pub fn of(plan: &RunPlan<'_>) -> Result<Option<(ReleaseKey, Self)>> {
+    pub fn of(plan: &RunPlan<'_>) -> Result<Option<(LogKey, Self)>> {
         let task = plan.config.deploy()?;
         let places: BTreeMap<RecordKey, &StackOfLevel> =
             plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
-        let mut release = Self { claims: task.claims.clone(), ..Self::default() };
+        let mut summary = Self { claims: task.claims.clone(), ..Self::default() };
         let mut at = None;
         for Deployment { stack, planned } in plan.deployments() {
             let config = &stack.stack.inputs.config;
@@ -92,13 +93,13 @@ impl Release {
                 at = Some(stack.begun_at);
             }
             let app = config.app.as_ref().map(|app| app.name.clone());
-            if config.reason != StackReason::Dependency && release.app.is_none() {
-                release.app.clone_from(&app);
+            if config.reason != StackReason::Dependency && summary.app.is_none() {
+                summary.app.clone_from(&app);
             }
             if let Some(restoration) = &config.restoration {
-                release.returns_to = Some(restoration.point.clone());
+                summary.returns_to = Some(restoration.point.clone());
             }
-            release.stacks.push(ReleasedStack {
+            summary.stacks.push(LoggedStack {
                 place: (*place).clone(),
                 app,
                 stage: config.stage.clone(),
@@ -113,9 +114,9 @@ impl Release {
                 changes,
             });
         }
-        let owner = owner_of(release.app.as_deref(), &release.claims.started_by);
+        let owner = owner_of(summary.app.as_deref(), &summary.claims.started_by);
         let run = plan.config.run.name.clone();
-        Ok(at.map(|at| (ReleaseKey { at, kind: task.kind, owner, run }, release)))
+        Ok(at.map(|at| (LogKey { at, kind: task.kind, owner, run }, summary)))
     }
 
     /// Parses the object at the [place](LoggedRun::place) of a run.
@@ -127,14 +128,14 @@ impl Release {
             Some(_) => format::read(body),
             None => format::read(body).map(|entry| Self::of_entry(run, entry)),
         };
-        read.map_err(|why| why.into_error(&format!("`{}`", run.place), "go back to another release"))
+        read.map_err(|why| why.into_error(&format!("`{}`", run.place), "go back to another deploy"))
     }
 
-    /// Puts the release of a run together that is only in the histories.
+    /// Puts the summary of a run together that is only in the histories.
     fn of_entry(run: &LoggedRun, entry: Entry) -> Self {
         let listed: BTreeSet<RecordKey> = entry.keys().collect();
         let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
-        let stack = |place: StackOfLevel| ReleasedStack {
+        let stack = |place: StackOfLevel| LoggedStack {
             changes: run.changed.contains(&place.key()),
             place,
             app: entry.app.clone(),
@@ -148,12 +149,12 @@ impl Release {
         Self { claims: entry.claims, app: entry.app, stacks, returns_to: None }
     }
 
-    pub fn stack(&self, key: &RecordKey) -> Option<&ReleasedStack> {
+    pub fn stack(&self, key: &RecordKey) -> Option<&LoggedStack> {
         self.stacks.iter().find(|stack| stack.key() == *key)
     }
 
     /// Returns the stacks of the app itself.
-    pub fn chosen(&self) -> impl Iterator<Item = &ReleasedStack> {
+    pub fn chosen(&self) -> impl Iterator<Item = &LoggedStack> {
         self.stacks.iter().filter(|stack| !stack.is_dependency)
     }
 
@@ -162,7 +163,7 @@ impl Release {
         let Some(stack) = self.stack(key).filter(|stack| !stack.leaves) else { return Vec::new() };
         self.stacks
             .iter()
-            .map(ReleasedStack::key)
+            .map(LoggedStack::key)
             .filter(|other| stack.place.needs.contains(&id(other)))
             .collect()
     }

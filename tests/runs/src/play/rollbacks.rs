@@ -12,13 +12,13 @@ use crate::run::{Command, Intent, Run};
 
 impl Player<'_> {
     pub(super) fn rollback(&self, rollback: &Rollback) -> Option<Intent> {
-        let release = match rollback.before {
+        let rollback_to = match rollback.before {
             Some(before) => format!("{}~1", self.past.run(rollback.app, before)?),
             None => "previous".to_owned(),
         };
         let stacks = self.those(&rollback.stacks, |seen| seen.has_record);
         let options = rollback.options.clone();
-        let input = json!({ "rollbackTo": release, "stacks": stacks, "options": options, "startedBy": format!("team-{}", rollback.app) });
+        let input = json!({ "rollbackTo": rollback_to, "stacks": stacks, "options": options, "startedBy": format!("team-{}", rollback.app) });
         let intent = Intent {
             command: Command::Deploy,
             machine: "deploy",
@@ -65,7 +65,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// The run that scripts wait for after an alarm changes nothing, and succeeds if no stack has kept the new release.
+    /// The run that scripts wait for after an alarm changes nothing, and succeeds if no stack has kept the new revision.
     async fn report(&self, intent: Intent) -> Result<(), Violation> {
         self.account.faults.take();
         let run = Run::execute(intent).await;

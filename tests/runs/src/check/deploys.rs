@@ -11,7 +11,7 @@ use crate::run::{Command, Intent, Run};
 /// A run that has begun to change a stack, or may have.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-struct Release {
+struct PastDeploy {
     run: String,
     /// The number of the check that has seen the run. Runs that overlap have the same.
     time: usize,
@@ -23,15 +23,15 @@ struct Release {
     chosen: BTreeSet<StackName>,
     /// The name of its app.
     app: Option<String>,
-    /// Whether it has gone back to a release that its input has named.
+    /// Whether it has gone back to a deploy that its input has named.
     is_named_rollback: bool,
     /// Whether it has made a call for the stack, so that it counts as a deploy however it has ended.
     has_acted: bool,
     /// Whether the stack has been destroyed since, or was never created. Then only the log has the run.
     is_forgotten: bool,
-    /// The serials of the queues of the release that it has found, if they are certain.
-    released: Option<BTreeMap<String, u64>>,
-    /// The physical ids of the resources that the release which it has found had forgotten, by their paths.
+    /// The serials of the queues of the revision that it has found, if they are certain.
+    published_queues: Option<BTreeMap<String, u64>>,
+    /// The physical ids of the resources that the revision which it has found had forgotten, by their paths.
     forgotten: BTreeMap<String, String>,
     /// Whether the history of the stack is sure to have the run.
     is_certain: bool,
@@ -49,8 +49,8 @@ struct Release {
 type Aim<'a> = (usize, &'a str);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Releases {
-    by_stack: BTreeMap<StackName, Vec<Release>>,
+pub(super) struct PastDeploys {
+    by_stack: BTreeMap<StackName, Vec<PastDeploy>>,
     /// The stacks that have no revision now.
     without_revision: BTreeSet<StackName>,
     /// The stacks whose revisions may have the secret that the cdkd command line tool writes down.
@@ -62,26 +62,26 @@ pub(super) struct Releases {
 
 /// What a rollback would undo if it were aimed at one run.
 pub(super) struct Undoing<'a> {
-    target: &'a Release,
-    /// The releases to undo in each stack, the oldest first.
-    undone: BTreeMap<StackName, &'a [Release]>,
+    target: &'a PastDeploy,
+    /// The deploys to undo in each stack, the oldest first.
+    undone: BTreeMap<StackName, &'a [PastDeploy]>,
     /// The stacks that may stay as they are, because they may be other stacks by now, or those of another app.
     optional: BTreeSet<StackName>,
-    all: &'a Releases,
+    all: &'a PastDeploys,
     /// Whether only this run is to be undone, and no later one.
     is_alone: bool,
 }
 
-impl Releases {
-    fn of(&self, stack: StackName) -> &[Release] {
+impl PastDeploys {
+    fn of(&self, stack: StackName) -> &[PastDeploy] {
         self.by_stack.get(&stack).map_or(&[], Vec::as_slice)
     }
 
     /// Notes that the stacks are stored as by a version of cdkd without revisions.
     pub fn lose_revisions(&mut self) {
         self.without_revision.extend(STACKS);
-        for release in self.by_stack.values_mut().flatten() {
-            release.may_lack_revision = true;
+        for deploy in self.by_stack.values_mut().flatten() {
+            deploy.may_lack_revision = true;
         }
     }
 
@@ -90,33 +90,32 @@ impl Releases {
     }
 
     pub fn may_lack_history(&self, stack: StackName) -> bool {
-        self.of(stack).iter().rev().take(KEPT_REVISIONS - 1).all(|release| !release.is_certain)
+        self.of(stack).iter().rev().take(KEPT_REVISIONS - 1).all(|deploy| !deploy.is_certain)
     }
 
     /// Returns what a rollback may be aimed at, and whether there may be no such run.
     pub fn undoings(&self, intent: &Intent) -> (Vec<Undoing<'_>>, bool) {
         let named = intent.named_stacks();
         let run = intent.input["rollbackTo"].as_str().and_then(|target| target.strip_suffix("~1"));
-        let is_meant = |stack: StackName, release: &Release| match (run, &release.author) {
-            (Some(run), _) => release.run == run,
+        let is_meant = |stack: StackName, deploy: &PastDeploy| match (run, &deploy.author) {
+            (Some(run), _) => deploy.run == run,
             (None, None) => false,
             (None, Some(_)) if !named.is_empty() => named.contains(&stack),
             (None, Some(author)) => intent.input["startedBy"] == *author,
         };
         let mut meant = Vec::new();
         let mut last_certain = None;
-        for (stack, releases) in &self.by_stack {
-            for (at, release) in releases.iter().enumerate().filter(|(_, release)| is_meant(*stack, release))
-            {
-                meant.push(release);
-                if release.has_acted && run.is_none()
-                    || release.is_certain && releases.len() - at < KEPT_REVISIONS
+        for (stack, deploys) in &self.by_stack {
+            for (at, deploy) in deploys.iter().enumerate().filter(|(_, deploy)| is_meant(*stack, deploy)) {
+                meant.push(deploy);
+                if deploy.has_acted && run.is_none()
+                    || deploy.is_certain && deploys.len() - at < KEPT_REVISIONS
                 {
-                    last_certain = last_certain.max(Some(release.time));
+                    last_certain = last_certain.max(Some(deploy.time));
                 }
             }
         }
-        meant.retain(|release| Some(release.time) >= last_certain);
+        meant.retain(|deploy| Some(deploy.time) >= last_certain);
         let is_alone = run.is_none();
         let undoing = |target| {
             let undone = self.undone(target, &named, is_alone);
@@ -130,17 +129,17 @@ impl Releases {
             }
         };
         let mut runs = BTreeSet::new();
-        meant.retain(|release| runs.insert(&release.run));
+        meant.retain(|deploy| runs.insert(&deploy.run));
         (meant.into_iter().map(undoing).collect(), last_certain.is_none())
     }
 
     /// Whether the caller of a rollback that names nothing has deployed stacks that may be those of several apps.
     pub fn may_be_ambiguous(&self, intent: &Intent) -> bool {
-        let is_own = |release: &&Release| {
-            release.author.as_ref().is_some_and(|author| intent.input["startedBy"] == *author)
+        let is_own = |deploy: &&PastDeploy| {
+            deploy.author.as_ref().is_some_and(|author| intent.input["startedBy"] == *author)
         };
-        let own: Vec<&Release> = self.by_stack.values().flatten().filter(is_own).collect();
-        let are_apart = |one: &Release, other: &Release| {
+        let own: Vec<&PastDeploy> = self.by_stack.values().flatten().filter(is_own).collect();
+        let are_apart = |one: &PastDeploy, other: &PastDeploy| {
             one.chosen.is_disjoint(&other.chosen) && (one.app.is_none() || one.app != other.app)
         };
         intent.input["rollbackTo"] == "previous"
@@ -148,40 +147,40 @@ impl Releases {
             && own.iter().any(|one| own.iter().any(|other| are_apart(one, other)))
     }
 
-    fn may_stay_out(&self, stack: StackName, target: &Release, since: &[Release]) -> bool {
-        let is_later = |release: &Release| release.run != target.run;
+    fn may_stay_out(&self, stack: StackName, target: &PastDeploy, since: &[PastDeploy]) -> bool {
+        let is_later = |deploy: &PastDeploy| deploy.run != target.run;
         let has_other_owner = self.owners.get(&stack).is_some_and(|owner| *owner != target.app);
-        let is_deployed_since = since.iter().any(|release| is_later(release) && release.author.is_some());
-        let is_created_anew = |release: &Release| {
+        let is_deployed_since = since.iter().any(|deploy| is_later(deploy) && deploy.author.is_some());
+        let is_created_anew = |deploy: &PastDeploy| {
             let has_joined = !target.members.contains(&stack)
-                && release.run == since[0].run
-                && release.app == target.app
-                && !release.chosen.is_disjoint(&target.chosen);
-            release.may_be_first && is_later(release) && !has_joined
+                && deploy.run == since[0].run
+                && deploy.app == target.app
+                && !deploy.chosen.is_disjoint(&target.chosen);
+            deploy.may_be_first && is_later(deploy) && !has_joined
         };
         has_other_owner && is_deployed_since || since.iter().any(is_created_anew)
     }
 
     fn undone(
         &self,
-        target: &Release,
+        target: &PastDeploy,
         named: &BTreeSet<StackName>,
         is_alone: bool,
-    ) -> BTreeMap<StackName, &[Release]> {
+    ) -> BTreeMap<StackName, &[PastDeploy]> {
         let mut undone = BTreeMap::new();
         for stack in STACKS {
             let all = self.of(stack);
-            let kept = all.iter().rposition(|release| release.is_forgotten).map_or(0, |last| last + 1);
-            let since = &all[all.partition_point(|release| release.time < target.time).max(kept)..];
-            let has_joined = |release: &Release| {
-                release.may_be_first
-                    && release.members.contains(&stack)
-                    && !release.members.is_disjoint(&target.members)
+            let kept = all.iter().rposition(|deploy| deploy.is_forgotten).map_or(0, |last| last + 1);
+            let since = &all[all.partition_point(|deploy| deploy.time < target.time).max(kept)..];
+            let has_joined = |deploy: &PastDeploy| {
+                deploy.may_be_first
+                    && deploy.members.contains(&stack)
+                    && !deploy.members.is_disjoint(&target.members)
             };
             let goes_back = if !named.is_empty() {
                 named.contains(&stack)
             } else if is_alone {
-                target.members.contains(&stack) && since.iter().any(|release| release.run == target.run)
+                target.members.contains(&stack) && since.iter().any(|deploy| deploy.run == target.run)
             } else {
                 target.members.contains(&stack) || since.iter().any(has_joined)
             };
@@ -193,11 +192,10 @@ impl Releases {
     }
 }
 
-/// Returns the releases that may be the first of these.
-fn firsts(releases: &[Release]) -> impl Iterator<Item = &Release> {
-    let certain =
-        releases.iter().find(|release| release.is_certain).map_or(usize::MAX, |release| release.time);
-    releases.iter().filter(move |release| release.time <= certain)
+/// Returns the deploys that may be the first of these.
+fn firsts(deploys: &[PastDeploy]) -> impl Iterator<Item = &PastDeploy> {
+    let certain = deploys.iter().find(|deploy| deploy.is_certain).map_or(usize::MAX, |deploy| deploy.time);
+    deploys.iter().filter(move |deploy| deploy.time <= certain)
 }
 
 impl Undoing<'_> {
@@ -207,72 +205,70 @@ impl Undoing<'_> {
 
     /// Whether a stack may not have existed then, so that the rollback destroys it.
     pub fn may_destroy(&self, stack: StackName) -> bool {
-        self.undone.get(&stack).is_some_and(|releases| firsts(releases).any(|release| release.may_be_first))
+        self.undone.get(&stack).is_some_and(|deploys| firsts(deploys).any(|deploy| deploy.may_be_first))
     }
 
     /// Whether a rollback gives a stack what that had before. `aim` is the version with the value of the parameter, or `None` if the
     /// stack is destroyed. `now` is what it has.
     fn allows(&self, stack: StackName, aim: Option<Aim<'_>>, now: Option<Aim<'_>>) -> bool {
-        let releases = self.undone.get(&stack).copied().unwrap_or_default();
-        if aim == now
-            && (self.optional.contains(&stack) || releases.iter().all(|release| !release.is_certain))
-        {
+        let deploys = self.undone.get(&stack).copied().unwrap_or_default();
+        if aim == now && (self.optional.contains(&stack) || deploys.iter().all(|deploy| !deploy.is_certain)) {
             return true;
         }
         let Some((version, word)) = aim else { return self.may_destroy(stack) };
-        let mut found = firsts(releases).flat_map(|parameter| &parameter.found);
-        found
-            .any(|(had, with)| *had == Some(version) && with.as_deref().is_none_or(|release| release == word))
+        let mut found = firsts(deploys).flat_map(|deploy| &deploy.found);
+        found.any(|(had, with)| *had == Some(version) && with.as_deref().is_none_or(|given| given == word))
     }
 
-    /// Returns the serials of the queues that a stack had in the release, if they are certain.
-    pub fn released(&self, stack: StackName) -> Option<&BTreeMap<String, u64>> {
-        let releases = self.undone.get(&stack).filter(|all| all.iter().any(|release| release.is_certain))?;
-        let mut found = firsts(releases).map(|release| release.released.as_ref());
+    /// Returns the serials of the queues that a stack had in the deploy, if they are certain.
+    pub fn published_queues(&self, stack: StackName) -> Option<&BTreeMap<String, u64>> {
+        let deploys = self.undone.get(&stack).filter(|all| all.iter().any(|deploy| deploy.is_certain))?;
+        let mut found = firsts(deploys).map(|deploy| deploy.published_queues.as_ref());
         let first = found.next()??;
         found.all(|other| other == Some(first)).then_some(first)
     }
 
-    /// Returns the resources that a stack may have forgotten in the release, by their paths.
+    /// Returns the resources that a stack may have forgotten in the deploy, by their paths.
     pub fn forgotten(&self, stack: StackName) -> impl Iterator<Item = (&String, &String)> {
         self.undone
             .get(&stack)
             .into_iter()
-            .flat_map(|releases| firsts(releases))
-            .flat_map(|release| &release.forgotten)
+            .flat_map(|deploys| firsts(deploys))
+            .flat_map(|deploy| &deploy.forgotten)
     }
 
     pub fn may_be_impossible(&self) -> bool {
-        let is_new_or_untouched = |(stack, releases): (&StackName, &&[Release])| {
+        let is_new_or_untouched = |(stack, deploys): (&StackName, &&[PastDeploy])| {
             self.may_destroy(*stack)
                 || self.optional.contains(stack)
-                || releases.iter().all(|release| !release.is_certain)
+                || deploys.iter().all(|deploy| !deploy.is_certain)
         };
         let has_created_all =
             self.stacks().any(|stack| self.may_destroy(stack)) && self.undone.iter().all(is_new_or_untouched);
-        has_created_all || self.undone.iter().any(|(stack, releases)| self.blocks(*stack, releases))
+        has_created_all || self.undone.iter().any(|(stack, deploys)| self.blocks(*stack, deploys))
     }
 
-    fn blocks(&self, stack: StackName, releases: &[Release]) -> bool {
-        let is_later = |release: &Release| release.run != self.target.run;
+    fn blocks(&self, stack: StackName, deploys: &[PastDeploy]) -> bool {
+        let is_later = |deploy: &PastDeploy| deploy.run != self.target.run;
         let goes_back = |other: &StackName, run: &str| {
-            let has_run = |releases: &&[Release]| releases.iter().any(|own| own.run == run && own.is_certain);
+            let has_run =
+                |deploys: &&[PastDeploy]| deploys.iter().any(|own| own.run == run && own.is_certain);
             self.undone.get(other).is_some_and(has_run) && !self.optional.contains(other)
         };
         let has_lost_source =
-            |release: &Release| release.sources.iter().any(|source| !goes_back(source, &release.run));
-        let has_lost_destination = self.all.by_stack.iter().any(|(other, releases)| {
-            let mut since = releases.iter().filter(|release| release.time >= self.target.time);
-            since.any(|release| release.sources.contains(&stack) && !goes_back(other, &release.run))
+            |deploy: &PastDeploy| deploy.sources.iter().any(|source| !goes_back(source, &deploy.run));
+        let has_lost_destination = self.all.by_stack.iter().any(|(other, deploys)| {
+            let mut since = deploys.iter().filter(|deploy| deploy.time >= self.target.time);
+            since.any(|deploy| deploy.sources.contains(&stack) && !goes_back(other, &deploy.run))
         });
-        releases.len() >= KEPT_REVISIONS
-            || firsts(releases).any(|release| release.may_lack_revision)
+        deploys.len() >= KEPT_REVISIONS
+            || firsts(deploys).any(|deploy| deploy.may_lack_revision)
             || self.is_alone
-                && releases.iter().any(|release| {
-                    is_later(release) && (release.author.is_some() || release.is_named_rollback)
-                })
+                && deploys
+                    .iter()
+                    .any(|deploy| is_later(deploy) && (deploy.author.is_some() || deploy.is_named_rollback))
             || has_lost_destination
-            || releases.iter().any(has_lost_source)
+            || deploys.iter().any(has_lost_source)
     }
 }
 
@@ -298,10 +294,10 @@ impl Scene<'_> {
                 }
             }
         };
-        let (undoings, _) = self.checker.releases.undoings(intent);
+        let (undoings, _) = self.checker.deploys.undoings(intent);
         let is_meant =
             |undoing: &Undoing<'_>| STACKS.into_iter().all(|name| undoing.allows(name, aim(name), now(name)));
-        let what = (Invariant::RolledBackMeansAsBefore, "a rollback aims at other stacks or releases");
+        let what = (Invariant::RolledBackMeansAsBefore, "a rollback aims at other stacks or deploys");
         // A deploy that was refused only in the turn of a stack has left nothing to undo.
         let does_nothing = STACKS.into_iter().all(|name| aim(name) == now(name));
         ensure(undoings.iter().any(is_meant) || undoings.is_empty() && does_nothing, what, || {
@@ -309,15 +305,15 @@ impl Scene<'_> {
         })
     }
 
-    pub(super) fn releases_after(&self) -> Releases {
-        let mut all = self.checker.releases.clone();
+    pub(super) fn deploys_after(&self) -> PastDeploys {
+        let mut all = self.checker.deploys.clone();
         all.time += 1;
         for stack in STACKS {
-            let mut releases = all.by_stack.remove(&stack).unwrap_or_default();
+            let mut deploys = all.by_stack.remove(&stack).unwrap_or_default();
             let is_scrubbed = self.runs.iter().any(|run| run.intent.command == Command::Scrub);
             if is_scrubbed && all.leaking.contains(&stack) {
-                for release in &mut releases {
-                    release.may_lack_revision = true;
+                for deploy in &mut deploys {
+                    deploy.may_lack_revision = true;
                 }
             }
             let mut may_have_left = false;
@@ -334,15 +330,15 @@ impl Scene<'_> {
                 {
                     may_have_left = true;
                 }
-                releases.extend(self.release(run, stack, all.time));
+                deploys.extend(self.past_deploy(run, stack, all.time));
             }
             let after = self.after.stack(stack);
             let is_gone = !after.has_record && !after.has_journal;
             let is_swept = is_gone && self.runs.iter().any(|run| run.intent.input["action"] == "sweep");
-            let had_release = releases.iter().any(|release| !release.is_forgotten && !release.may_be_first);
-            if is_gone && self.is_calm() && (may_have_left || !had_release) {
-                for release in &mut releases {
-                    release.is_forgotten = true;
+            let was_deployed = deploys.iter().any(|deploy| !deploy.is_forgotten && !deploy.may_be_first);
+            if is_gone && self.is_calm() && (may_have_left || !was_deployed) {
+                for deploy in &mut deploys {
+                    deploy.is_forgotten = true;
                 }
             }
             if after.has_record {
@@ -353,11 +349,11 @@ impl Scene<'_> {
                 all.without_revision.insert(stack);
             }
             // A destroy that has not come to its end may have deleted the history, and so may the schedule once the stack is gone.
-            may_have_left |= is_swept || is_gone && !had_release;
+            may_have_left |= is_swept || is_gone && !was_deployed;
             if may_have_left {
-                for release in &mut releases {
-                    release.is_certain = false;
-                    release.may_lack_revision = true;
+                for deploy in &mut deploys {
+                    deploy.is_certain = false;
+                    deploy.may_lack_revision = true;
                 }
             }
             if self
@@ -367,13 +363,13 @@ impl Scene<'_> {
             {
                 all.without_revision.remove(&stack);
             }
-            all.by_stack.insert(stack, releases);
+            all.by_stack.insert(stack, deploys);
         }
         all
     }
 
-    /// Returns the release that a run has made of a stack, unless it has certainly left the stack alone.
-    fn release(&self, run: &Run, stack: StackName, time: usize) -> Option<Release> {
+    /// Returns the deploy that a run has made of a stack, unless it has certainly left the stack alone.
+    fn past_deploy(&self, run: &Run, stack: StackName, time: usize) -> Option<PastDeploy> {
         let intent = &run.intent;
         let before = self.before.stack(stack);
         let outcome = run.outcome(stack);
@@ -383,7 +379,7 @@ impl Scene<'_> {
             return None;
         }
         let is_chosen = intent.stacks.contains(&stack) || intent.former.contains(&stack);
-        // Alarms, the expiry and the name of the app are no part of a release.
+        // Alarms, the expiry and the name of the app are no part of a revision.
         let after = self.after.stack(stack);
         let is_other =
             before.version != after.version || before.parameter != after.parameter || before.ids != after.ids;
@@ -401,7 +397,7 @@ impl Scene<'_> {
         for other in self.runs.iter().filter(|other| other.execution != run.execution) {
             found.extend(other.intent.versions.get(&stack).map(|version| (Some(*version), None)));
         }
-        Some(Release {
+        Some(PastDeploy {
             found,
             run: run.name().to_owned(),
             time,
@@ -413,7 +409,7 @@ impl Scene<'_> {
                     .runs
                     .iter()
                     .any(|other| other.execution != run.execution && other.intent.removes(stack)),
-            may_lack_revision: before.exists() && !self.checker.releases.has_revision(stack)
+            may_lack_revision: before.exists() && !self.checker.deploys.has_revision(stack)
                 || before.is_in_cloudformation
                 || before.was_deployed && before.version.is_none(),
             chosen: intent.chosen(),
@@ -426,7 +422,11 @@ impl Scene<'_> {
                     .any(|change| !change.actor.recovers && change.actor.stack.starts_with(stack)),
             is_forgotten: false,
             forgotten: self.checker.known(stack).forgotten.clone(),
-            released: if self.runs.len() == 1 { self.checker.known(stack).released.clone() } else { None },
+            published_queues: if self.runs.len() == 1 {
+                self.checker.known(stack).published_queues.clone()
+            } else {
+                None
+            },
             sources: STACKS.into_iter().filter(may_be_source).collect(),
             members: &intent.stacks | &intent.former,
         })
