@@ -207,7 +207,7 @@ impl<'a> Gate<'a> {
 
 impl Drop for Gate<'_> {
     fn drop(&mut self) {
-        self.hold.release();
+        self.hold.resume();
         self.world.aws.fault_proxy().remove_rule(self.hold.rule());
     }
 }

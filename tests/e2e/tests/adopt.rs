@@ -1,4 +1,4 @@
-//! Stacks of CloudFormation are taken over as they are, and CloudFormation releases them.
+//! Stacks of CloudFormation are taken over as they are, and CloudFormation gives them up.
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -79,7 +79,7 @@ fn a_stack_is_taken_over_as_it_is_and_the_next_deploy_changes_nothing() {
     let run = adopt(&world, &["AdoptApp"]);
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     assert_eq!(run.output()["stacks"][0]["counts"]["adopt"], 15);
-    assert_eq!(status(world.aws.api(), "AdoptApp"), None, "CloudFormation has released it");
+    assert_eq!(status(world.aws.api(), "AdoptApp"), None, "CloudFormation has given it up");
     assert_eq!(world.queues("AdoptApp"), 3, "nothing was deleted with the stack");
 
     let run = world.deploy_with(app(), json!({ "stacks": ["AdoptApp"] }));
@@ -209,7 +209,7 @@ fn nested_stacks_are_taken_over_with_their_parent() {
     let row = &world.record("AdoptN~Child")["resources"]["Q"];
     assert_eq!(
         row["deletionPolicy"], "Delete",
-        "the policy of the template, not that with which it was released: {row}"
+        "the policy of the template, not that with which it left CloudFormation: {row}"
     );
     let nested = world.physical_id("AdoptN", "Child");
     assert_eq!(status(world.aws.api(), &nested), None, "the nested stack is deleted, too: {nested}");

@@ -305,7 +305,7 @@ fn f4_throttling_loses_no_event() {
                 !index(&aws).is_some_and(|index| index.to_string().contains(&format!("\"{generation}\""))),
                 "nothing was handled"
             );
-            gate.release();
+            gate.resume();
             standing.join().unwrap();
         });
         aws.fault_proxy().remove_rule(gate.rule());
@@ -348,7 +348,7 @@ fn e10_a_409_on_the_index_is_another_read() {
         let late = scope.spawn(|| send("A"));
         gate.wait_until_held(PATIENCE).unwrap();
         assert_eq!(send("B"), handled);
-        gate.release();
+        gate.resume();
         assert_eq!(late.join().unwrap(), handled);
     });
     let exports = index(&aws).unwrap();

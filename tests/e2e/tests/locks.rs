@@ -258,7 +258,7 @@ fn l16_the_next_run_does_not_wait_for_the_time_limit_of_a_dead_function() {
     assert!(!next.says("EarlierInvocationAlive"), "it waits, and does not fail and start again");
     assert_eq!(held_in(&world, "Left").as_deref(), Some("three"));
     let rule = gate.rule();
-    gate.release();
+    gate.resume();
     world.aws.fault_proxy().remove_rule(rule);
 
     // The function dies, and the state machine invokes it again.
@@ -310,7 +310,7 @@ fn l11_nothing_is_read_before_the_lease_of_a_stopped_ones_function_has_ended() {
         assert!(at >= deadline, "{} ms before the deadline: {look:#?}", deadline - at);
     }
     // The request comes even later. Cloud Control knows its token, so it has no effect.
-    gate.release();
+    gate.resume();
     answered(&world, seq);
     world.aws.fault_proxy().remove_rule(gate.rule());
     assert_eq!(held_in(&world, "Outlived").as_deref(), Some("three"));
@@ -379,7 +379,7 @@ fn l11_a_fence_in_a_journal_that_is_over_lets_nothing_through() {
     let foreign = lock(&world, stack, Some(&other), "n");
     let before = world.record(stack);
     let mark = world.mark();
-    gate.release();
+    gate.resume();
     assert_eq!(answered(&world, seq).status, Some(200));
     let alive = began.elapsed() < Duration::from_secs(u64::from(TIME_LIMIT) / 2);
     // The function removes its fence, unless Lambda has ended it before.
@@ -503,11 +503,11 @@ fn late(world: &World, stack: &str, requests: RuleBuilder, status: u16) {
     let before = picture();
     let calls = Rule::on("cloudcontrol", "UpdateResource").resource(&format!("{stack}-")).body("two");
     let calls = world.rule(calls.delay_before(Duration::ZERO));
-    late.release();
+    late.resume();
     let entry = answered(world, seq);
     assert_eq!(entry.status, Some(status), "{stack}: {entry:#?}");
     assert_eq!(picture(), before, "{stack}");
-    next.release();
+    next.resume();
     let outcome = api.wait(&second).unwrap();
     assert!(outcome.succeeded(), "{stack}: {outcome}");
     proxy.remove_rule(late.rule());
@@ -563,7 +563,7 @@ fn l14_a_step_that_finds_the_lock_not_its_own_stops_before_any_call() {
     }
     assert_eq!(world.record("Overtaken"), before);
     let rule = gate.rule();
-    gate.release();
+    gate.resume();
     let outcome = api.wait(&mine).unwrap();
     world.aws.fault_proxy().remove_rule(rule);
     assert_eq!(outcome.error.as_deref(), Some("LockLostError"), "{outcome}");
@@ -586,7 +586,7 @@ fn f3_the_same_deploy_event_twice_starts_one_run_and_a_later_redo_is_another() {
     gate.wait_until_held(PATIENCE).unwrap();
     assert_eq!(api.start_named_execution("cdkd-deploy", "build-17", &input).unwrap(), first);
     let rule = gate.rule();
-    gate.release();
+    gate.resume();
     assert!(api.wait(&first).unwrap().succeeded());
     world.aws.fault_proxy().remove_rule(rule);
     // The event comes again after the execution has ended.
@@ -629,7 +629,7 @@ fn f7_what_no_catch_saw_leaves_no_lock_beyond_the_next_sweep() {
     api.stop_execution(&stopped).unwrap();
     assert_eq!(api.wait(&stopped).unwrap().status, "ABORTED");
     let rule = gate.rule();
-    gate.release();
+    gate.resume();
     world.aws.fault_proxy().remove_rule(rule);
     // It also leaves alone the locks of another tool and of another state machine.
     let tool = lock(&world, "OfATool", None, "");

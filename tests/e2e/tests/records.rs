@@ -307,7 +307,7 @@ fn l8_one_put_replaces_a_record_and_readers_see_the_last_good_outputs() {
     let execution = world.aws.api().start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
     assert_eq!(world.record("Readers")["outputs"]["Value"], "one", "readers see the last good outputs");
-    gate.release();
+    gate.resume();
     let rule = gate.rule();
     assert!(world.aws.api().wait(&execution).unwrap().succeeded());
     world.aws.fault_proxy().remove_rule(rule);

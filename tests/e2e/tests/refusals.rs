@@ -376,7 +376,7 @@ fn l6_a_running_execution_keeps_its_stack() {
     let unlock = json!({ "action": "unlock", "stack": "RunningLock", "region": "us-east-1" });
     let error = api.invoke("cdkd-save-state", &unlock).unwrap_err();
     assert_eq!(error.code(), Some("StackLocked"), "a person does not break the lock of what runs");
-    gate.release();
+    gate.resume();
     let rule = gate.rule();
     assert!(api.wait(&first).unwrap().succeeded());
     world.aws.fault_proxy().remove_rule(rule);
@@ -397,7 +397,7 @@ fn one_run_waits_for_anothers_lock_as_long_as_it_is_told_to() {
     let second = api.start_execution("cdkd-deploy", &waits).unwrap();
     crate::locks::wait_for_line(&world, &[&second]);
     assert_eq!(api.describe_execution(&second).unwrap().status, "RUNNING");
-    gate.release();
+    gate.resume();
     let rule = gate.rule();
     assert!(api.wait(&first).unwrap().succeeded());
     let outcome = api.wait(&second).unwrap();

@@ -80,7 +80,7 @@ impl Place {
 
 /// When a held request continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Release {
+enum Resume {
     /// Before the next execution is started.
     AtOnce,
     /// When the next execution has written a fence.
@@ -96,7 +96,7 @@ struct Stop {
     point: (usize, usize),
     place: Place,
     when: When,
-    release: Release,
+    resume: Resume,
 }
 
 /// The stops that one pair of stacks goes through.
@@ -163,7 +163,7 @@ fn a_run_of_two_stacks_can_be_stopped_anywhere() {
 }
 
 /// Returns stops that are spread over the whole run, before and after a request takes effect, with each kind
-/// of release. Two more are before and after the request for the template.
+/// of resuming. Two more are before and after the request for the template.
 fn spread(work: Work, points: usize, length: &[Option<Place>]) -> Vec<Stop> {
     let places: Vec<(usize, Place)> =
         length.iter().enumerate().filter_map(|(at, place)| Some((at + 1, (*place)?))).collect();
@@ -171,12 +171,12 @@ fn spread(work: Work, points: usize, length: &[Option<Place>]) -> Vec<Stop> {
         let wanted = 1 + number * (length.len() - 1) / (points - 1);
         let (at, place) = *places.iter().min_by_key(|(at, _)| at.abs_diff(wanted)).unwrap();
         let when = if number.is_multiple_of(2) { When::Before } else { When::After };
-        let release = [Release::AtOnce, Release::TakenOver, Release::Ended][number % 3];
-        Stop { work, point: (at, length.len()), place, when, release }
+        let resume = [Resume::AtOnce, Resume::TakenOver, Resume::Ended][number % 3];
+        Stop { work, point: (at, length.len()), place, when, resume }
     };
     let templates = [When::Before, When::After].map(|when| {
-        let release = Release::Ended;
-        Stop { work, point: (0, length.len()), place: Place::Template(work), when, release }
+        let resume = Resume::Ended;
+        Stop { work, point: (0, length.len()), place: Place::Template(work), when, resume }
     });
     (0..points).map(stop).chain(templates).collect()
 }
@@ -333,22 +333,22 @@ impl Scene {
 
     /// Starts the same execution again, and lets the held request continue when the stop says so.
     fn again(&self, pair: &str, stop: &Stop, gate: &Hold, held: u64) -> Told<(String, Late)> {
-        if stop.release == Release::AtOnce {
-            gate.release();
+        if stop.resume == Resume::AtOnce {
+            gate.resume();
         }
         // The rule is set before the start, so that it sees all fences.
         let fences = Rule::on("s3", "PutObject").resource(&format!("/cdkd-journal/cdkd/{pair}"));
         let fences = self.world.rule(fences.function("cdkd-save-state").delay_before(Duration::ZERO));
         let second = self.start(pair, stop.work, 1)?;
-        if stop.release == Release::TakenOver {
+        if stop.resume == Resume::TakenOver {
             // If the first execution had no lock yet, there is nothing to take over, and nothing that it
             // could still do.
             until(|| Ok(fences.fired() > 0 || self.has_ended(&second)?))?;
-            gate.release();
+            gate.resume();
         }
         let mut outcome = self.wait(&second)?;
         let over = self.world.aws.fault_proxy().last();
-        gate.release();
+        gate.resume();
         drop(fences);
         until(|| {
             Ok(self.world.aws.fault_proxy().entry(held).is_none_or(|request| request.took_us.is_some()))
@@ -565,19 +565,19 @@ fn table(rows: &[Row]) -> String {
     sorted.sort_by_key(|row| (row.stop.work, row.stop.point.0));
     let mut text = String::new();
     for row in sorted {
-        let Stop { work, point, when, release, .. } = &row.stop;
+        let Stop { work, point, when, resume, .. } = &row.stop;
         let request = row.held.as_ref().map_or_else(
             || "(not reached)".to_owned(),
             |request| format!("{} {}", request.operation, request.resource).chars().take(80).collect(),
         );
         let work = format!("{work:?}");
         let when = format!("{when:?}");
-        let release = format!("{release:?}");
+        let resume = format!("{resume:?}");
         let point = format!("{}/{}", point.0, point.1);
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
-            "{work:<8} {point:>8} {when:<6} {release:<9} {request:<80} {:<24} {:>5.1} s",
+            "{work:<8} {point:>8} {when:<6} {resume:<9} {request:<80} {:<24} {:>5.1} s",
             row.happened, row.seconds
         );
     }

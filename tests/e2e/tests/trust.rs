@@ -110,7 +110,7 @@ fn meddled(world: &World, name: &str, assembly: &str, document: &str, meddle: im
     gate.wait_until_held(PATIENCE).unwrap();
     meddle();
     let rule = gate.rule();
-    gate.release();
+    gate.resume();
     let outcome = api.wait(&execution).unwrap();
     proxy.remove_rule(rule);
     assert_eq!(outcome.error.as_deref(), Some("RunDocumentChanged"), "{outcome}");
@@ -188,7 +188,7 @@ fn u6_a_sweep_of_an_execution_that_works_leaves_it_alone() {
     let swept = world.aws.api().invoke("cdkd-save-state", &lie).unwrap();
     assert_eq!((&swept["swept"], &swept["status"]), (&json!(0), &json!("RUNNING")));
     assert_eq!(world.aws.lock("Works").unwrap(), lock);
-    gate.release();
+    gate.resume();
     let outcome = world.aws.api().wait(&execution).unwrap();
     assert_eq!(outcome.status, "SUCCEEDED", "{outcome}");
 }

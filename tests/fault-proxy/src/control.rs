@@ -50,8 +50,8 @@ pub(crate) async fn handle(shared: &Shared, request: Request<Incoming>) -> (Resp
         },
         ("POST", ["release", id]) => {
             let id = percent_decode_str(id).decode_utf8_lossy();
-            let released = shared.state.release(&id).map(|released| json!({"released": released}));
-            released.ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("there is no gate {id}")))
+            let resumed = shared.state.resume(&id).map(|resumed| json!({"released": resumed}));
+            resumed.ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("there is no gate {id}")))
         }
         ("GET", ["held"]) => to_json(&shared.state.held()),
         ("GET", ["counts"]) => to_json(&shared.state.counts()),

@@ -23,7 +23,7 @@
 //! // … start a deployment …
 //! hold.wait_until_held(Duration::from_secs(10))?;
 //! assert_eq!(proxy.counts().get("s3", "PutObject"), 1);
-//! hold.release();
+//! hold.resume();
 //! # Ok(())
 //! # }
 //! ```
@@ -49,7 +49,7 @@
 //! |---|---|
 //! | `POST /_faults/rules` | adds a rule, which is the JSON form of [`Rule`], and returns `{"id": 1}` |
 //! | `GET /_faults/rules` | returns the rules and how often they have acted, as [`RuleState`] |
-//! | `DELETE /_faults/rules`, `DELETE /_faults/rules/1` | removes all rules or one, and releases held requests |
+//! | `DELETE /_faults/rules`, `DELETE /_faults/rules/1` | removes all rules or one, and resumes held requests |
 //! | `GET /_faults/held` | returns the requests that are held, as [`Held`] |
 //! | `POST /_faults/release/{id}` | opens a gate |
 //! | `GET /_faults/counts` | returns the [`Counts`] |
@@ -137,19 +137,19 @@ impl FaultProxy {
         self.shared.state.add_rule(rule)
     }
 
-    /// Adds a rule that holds requests until the returned [`Hold`] is released or dropped.
+    /// Adds a rule that holds requests until the returned [`Hold`] is resumed or dropped.
     pub fn hold(&self, requests: RuleBuilder, when: When) -> Hold {
         let rule = self.rule(requests.act(when, Action::Hold { id: String::new() }));
         Hold { shared: Arc::clone(&self.shared), gate: state::default_gate(rule), rule }
     }
 
-    /// Removes a rule and releases the requests that only this rule holds. Returns false if the rule does not
+    /// Removes a rule and resumes the requests that only this rule holds. Returns false if the rule does not
     /// exist.
     pub fn remove_rule(&self, id: RuleId) -> bool {
         self.shared.state.remove_rules(Some(id)) > 0
     }
 
-    /// Removes all rules and releases the requests that they hold.
+    /// Removes all rules and resumes the requests that they hold.
     pub fn clear_rules(&self) {
         self.shared.state.remove_rules(None);
     }
@@ -170,8 +170,8 @@ impl FaultProxy {
     }
 
     /// Opens a gate for the requests that wait at it and for those that come later. Returns how many waited.
-    pub fn release(&self, gate: &str) -> usize {
-        self.shared.state.release(gate).unwrap_or(0)
+    pub fn resume(&self, gate: &str) -> usize {
+        self.shared.state.resume(gate).unwrap_or(0)
     }
 
     /// Returns the requests that are held now.
@@ -232,7 +232,7 @@ impl Drop for FaultProxy {
     }
 }
 
-/// A gate at which requests are held. They are released when it is dropped.
+/// A gate at which requests are held. They are resumed when it is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Hold {
@@ -252,14 +252,14 @@ impl Hold {
         self.shared.state.wait_until_held(&self.gate, timeout)
     }
 
-    /// Releases the requests that are held. Later requests are not held any more.
-    pub fn release(&self) {
-        self.shared.state.release(&self.gate);
+    /// Resumes the requests that are held. Later requests are not held any more.
+    pub fn resume(&self) {
+        self.shared.state.resume(&self.gate);
     }
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        self.release();
+        self.resume();
     }
 }

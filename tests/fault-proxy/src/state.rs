@@ -327,7 +327,7 @@ impl ProxyState {
     }
 
     /// Opens a gate. Returns how many requests were held at it, or `None` if there is no such gate.
-    pub(crate) fn release(&self, gate: &str) -> Option<usize> {
+    pub(crate) fn resume(&self, gate: &str) -> Option<usize> {
         let inner = lock(&self.inner);
         inner.gates.get(gate)?.send_replace(true);
         Some(inner.held.iter().filter(|held| held.id == gate).count())
@@ -342,7 +342,7 @@ impl ProxyState {
         lock(&self.inner).held.push(held.clone());
         self.changed.notify_all();
         // An error means that the gate was removed, which counts as open. `is_ok` drops the guard that
-        // `wait_for` returns. It must not be kept, because `release` locks `inner` first and the gate second.
+        // `wait_for` returns. It must not be kept, because `resume` locks `inner` first and the gate second.
         let _open = gate.wait_for(|open| *open).await.is_ok();
         lock(&self.inner).held.retain(|other| *other != held);
     }

@@ -57,7 +57,7 @@ fn requests_are_held() {
     // Other requests are not held.
     assert_eq!(send(&proxy, s3("PUT", "/b/a/lock.json", "x")).unwrap().text(), "ok");
 
-    hold.release();
+    hold.resume();
     assert_eq!(client.read().unwrap().text(), "ok");
     assert_eq!(upstream.received().len(), 2);
     assert_eq!(proxy.held(), []);
@@ -97,12 +97,12 @@ fn a_held_request_is_forwarded_even_if_its_caller_has_died() {
     drop(client);
     std::thread::sleep(common::SHORT_WAIT);
     assert_eq!(upstream.received().len(), 0);
-    hold.release();
+    hold.resume();
     assert_eq!(upstream.wait_for(1)[0].body, b"late");
 }
 
 #[test]
-fn removing_a_rule_releases_the_requests_that_it_holds() {
+fn removing_a_rule_resumes_the_requests_that_it_holds() {
     let (_upstream, proxy) = start();
     let hold = proxy.hold(Rule::on("s3", "*"), When::Before);
     let mut client = Client::connect(&proxy);

@@ -227,7 +227,7 @@ impl Engine<'_> {
         if request.unused_name.is_none() {
             request.unused_name = new_ids
                 .iter()
-                .chain(&self.unreleased_ids(state))
+                .chain(&self.unpublished_ids(state))
                 .find(|id| strings(&request.body).any(|text| text == *id))
                 .cloned();
         }
@@ -241,9 +241,9 @@ impl Engine<'_> {
 
     /// Returns the generated ids of those dependencies of a resource that an earlier run has created, if the stack has never
     /// been deployed. Nobody else knows them.
-    fn unreleased_ids(&self, state: &ResourceState) -> Vec<String> {
+    fn unpublished_ids(&self, state: &ResourceState) -> Vec<String> {
         let record = self.record();
-        let is_unreleased = |parent: &&ResourceState| {
+        let is_unpublished = |parent: &&ResourceState| {
             matches!(parent.origin(), Some(Origin::Create { .. }))
                 && parent.former_stack().is_none()
                 && has_generated_id(parent)
@@ -252,7 +252,7 @@ impl Engine<'_> {
             return Vec::new();
         }
         let parents = state.dependency_ids().filter_map(|id| record.view(id));
-        parents.filter(is_unreleased).map(|parent| parent.physical_id().to_owned()).collect()
+        parents.filter(is_unpublished).map(|parent| parent.physical_id().to_owned()).collect()
     }
 
     /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or

@@ -20,7 +20,7 @@ use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raise
 use crate::state::tree::unfinished_resources;
 use crate::template::{StackTree, exported_resources};
 
-/// How long after the beginning of a run its deletes are repeated while AWS has not released a resource, in milliseconds. Lambda
+/// How long after the beginning of a run its deletes are repeated while AWS has not freed a resource, in milliseconds. Lambda
 /// deletes network interfaces within 20 minutes (AWS knowledge center, "How do I delete a VPC that is attached to a Lambda function").
 const DELETE_RETRY_TIMEOUT: i64 = 45 * 60 * 1000;
 
@@ -170,7 +170,7 @@ impl Engine<'_> {
     /// Carries out the steps of a clean-up or a destroy.
     pub async fn delete_all(&self, deletes: Vec<Step>) -> Result<Worked> {
         let plan = Plan { deletes, ..Plan::new(self.key()) };
-        self.allow_late_release(&plan.deletes).await?;
+        self.retry_deletes_while_in_use(&plan.deletes).await?;
         self.expect_deletes(&plan.deletes);
         self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
@@ -178,9 +178,9 @@ impl Engine<'_> {
         Ok(Worked::by(end, plan.deletes.len()))
     }
 
-    /// Lets deletes be repeated while something still uses their resources, if AWS releases one of these late (rule P27).
-    pub(super) async fn allow_late_release(&self, steps: &[Step]) -> Result<()> {
-        if steps.iter().any(|step| facts(&step.type_name).is_released_late) {
+    /// Lets deletes be repeated while something still uses their resources, if AWS frees one of these late (rule P27).
+    pub(super) async fn retry_deletes_while_in_use(&self, steps: &[Step]) -> Result<()> {
+        if steps.iter().any(|step| facts(&step.type_name).is_freed_late) {
             self.in_use_until.set(self.host.locked_since().await? + DELETE_RETRY_TIMEOUT);
         }
         Ok(())

@@ -25,7 +25,7 @@ impl Engine<'_> {
     /// earlier invocation has begun with it.
     pub(super) async fn undo(&self, plan: &Plan, goes_on: bool) -> Result<End> {
         self.stop_waiting().await;
-        self.allow_late_release(&plan.applies).await?;
+        self.retry_deletes_while_in_use(&plan.applies).await?;
         // A call of the rollback that has failed is not repeated by each invocation.
         let failed = RefCell::new(BTreeMap::new());
         // Calls that are still open decide what there is to undo, so they are recovered first.

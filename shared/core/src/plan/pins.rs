@@ -1,4 +1,4 @@
-//! Decides whether a [snapshot](super::snapshots) keeps an earlier state on purpose, so that unreleased code never goes live by
+//! Decides whether a [snapshot](super::snapshots) keeps an earlier state on purpose, so that unpublished code never goes live by
 //! itself (rule P36).
 
 use indexmap::IndexMap;
@@ -26,8 +26,8 @@ impl Pin {
     pub fn warning(self, snapshot: &str, source: &str) -> String {
         let reason = match self {
             Self::SeveralSnapshots => "the template has several of them",
-            Self::OtherCode => "a new one would release other code",
-            Self::UnknownCode => "cdkd does not know whether a new one would release other code",
+            Self::OtherCode => "a new one would publish other code",
+            Self::UnknownCode => "cdkd does not know whether a new one would publish other code",
         };
         format!(
             "`{snapshot}` keeps an earlier state of `{source}`, because {reason}; the resources of other stacks whose values it has \

@@ -24,7 +24,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         is_made_again_with_new_id: true,
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::EC2::InternetGateway", is_released_late: true, ..ORDINARY },
+    TypeFacts { name: "AWS::EC2::InternetGateway", is_freed_late: true, ..ORDINARY },
     TypeFacts {
         name: "AWS::EC2::LaunchTemplate",
         naming: Naming::AnyCase("LaunchTemplateName", 128),
@@ -45,7 +45,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         needs_lookup: Some(|id| !id.starts_with("sg-")),
         tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),
         always_returned: Properties::Only(&["SecurityGroupEgress", "SecurityGroupIngress"]),
-        is_released_late: true,
+        is_freed_late: true,
         name_scope: &["VpcId"],
         naming: Naming::AnyCase("GroupName", 255),
         reserved_prefixes: &["sg-"],
@@ -78,7 +78,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::EC2::SpotFleet", starts_instances: true, ..ORDINARY },
-    TypeFacts { name: "AWS::EC2::Subnet", is_released_late: true, ..ORDINARY },
+    TypeFacts { name: "AWS::EC2::Subnet", is_freed_late: true, ..ORDINARY },
     TypeFacts {
         name: "AWS::EC2::TransitGatewayRouteTablePropagation",
         reference_of_identifier: Some(|id| {
@@ -95,7 +95,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::EC2::VPCCidrBlock", reference: Some("Id"), ..ORDINARY },
     TypeFacts {
         name: "AWS::EC2::VPCGatewayAttachment",
-        is_released_late: true,
+        is_freed_late: true,
         tool_id: Some(ToolId::Parts(2, attachment_identifier)),
         ..ORDINARY
     },

@@ -104,9 +104,9 @@ pub struct TypeFacts {
     /// Several resource states of a stack may stand for it.
     pub is_attachment: bool,
     pub embedded: Option<Embedded>,
-    /// Whether AWS releases a resource only some time after the delete of what has used it, such as a function with its network
+    /// Whether AWS frees a resource only some time after the delete of what has used it, such as a function with its network
     /// interfaces (rule P27).
-    pub is_released_late: bool,
+    pub is_freed_late: bool,
     /// Whether a deploy can watch it as a rollback trigger.
     pub is_alarm: bool,
 
@@ -287,7 +287,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     scope_outside_identifier: None,
     is_attachment: false,
     embedded: None,
-    is_released_late: false,
+    is_freed_late: false,
     is_alarm: false,
     naming: Naming::BySchema,
     name_suffix: None,

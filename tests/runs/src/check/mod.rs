@@ -139,7 +139,7 @@ pub struct Checker {
     /// The serials of the resources that a stack has had when it was rolled back.
     rolled_back: BTreeSet<u64>,
     /// The serials of the resources that a deploy has created which has not come to its end.
-    unreleased: BTreeSet<u64>,
+    unpublished: BTreeSet<u64>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
@@ -344,7 +344,7 @@ impl Checker {
                 self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
                 self.former_owners.insert(serial, change.actor.stack.chars().take(1).collect());
                 if runs.iter().any(|run| !run.has_succeeded()) {
-                    self.unreleased.insert(serial);
+                    self.unpublished.insert(serial);
                 }
             }
         }
@@ -389,7 +389,7 @@ impl Checker {
                     owners.extend(&intent.stacks);
                 }
                 // A deploy also takes back what a failed one has created, and a later one has let go of.
-                if self.unreleased.contains(&resource.serial) && owners.is_empty() && was_own {
+                if self.unpublished.contains(&resource.serial) && owners.is_empty() && was_own {
                     let has_it =
                         |stack: &&StackName| after.stack(**stack).ids.values().any(|listed| listed == id);
                     owners.extend(intent.stacks.iter().filter(has_it));

@@ -19,7 +19,7 @@ fn version() -> Value {
 }
 
 /// Returns a stack whose version has captured the code `1` and the queue `old`, and whose template has the function `wanted`.
-fn released(id: &str, wanted: &Value) -> Case {
+fn published(id: &str, wanted: &Value) -> Case {
     let mut case = adopted(id, wanted);
     let mut state = case.record.resource(id).unwrap();
     Capture::of(&state, &[]).unwrap().note(&mut state, &case.record, &|_| true);
@@ -27,7 +27,7 @@ fn released(id: &str, wanted: &Value) -> Case {
     case
 }
 
-/// Does the same as [`released`] for a version that does not say what it has captured.
+/// Does the same as [`published`] for a version that does not say what it has captured.
 fn adopted(id: &str, wanted: &Value) -> Case {
     let template = json!({"Resources": {"Fn": {"Type": FUNCTION, "Properties": wanted}, id: version()}});
     let mut state = resource_state(VERSION, "arn:fn:1", json!({"FunctionName": "fn"}), &json!({}));
@@ -56,18 +56,18 @@ fn outcome(case: &Case, id: &str) -> String {
 }
 
 #[test]
-fn p36_a_version_is_made_anew_unless_that_would_release_code() {
+fn p36_a_version_is_made_anew_unless_that_would_publish_code() {
     let table = [
         (OF_CDK, function("1", "new"), "replace"),
         (OF_SAM, function("1", "new"), "replace"),
         (HANDWRITTEN, function("1", "new"), "replace"),
         (OF_CDK, function("2", "new"), "replace"),
         (OF_SAM, function("2", "new"), "replace"),
-        (HANDWRITTEN, function("2", "new"), "would release other code"),
+        (HANDWRITTEN, function("2", "new"), "would publish other code"),
         (HANDWRITTEN, function("1", "old"), "nothing"),
     ];
     for (id, wanted, expected) in table {
-        let mut case = released(id, &wanted);
+        let mut case = published(id, &wanted);
         assert!(outcome(&case, id).contains(expected), "{id} {wanted}: {}", outcome(&case, id));
         die_after_update(&mut case, id);
         assert!(
@@ -95,7 +95,7 @@ fn p36_an_adopted_version_changes_only_with_its_function() {
 #[test]
 fn p36_a_version_from_an_earlier_cdkd_has_the_code_of_its_unchanged_function() {
     let of_earlier_version = |wanted: &Value| {
-        let mut case = released(HANDWRITTEN, wanted);
+        let mut case = published(HANDWRITTEN, wanted);
         let mut state = case.record.resource(HANDWRITTEN).unwrap();
         state.change_own(|own| own.code_digest.set(None));
         case.record.put_resource(HANDWRITTEN, state);
@@ -116,11 +116,11 @@ fn p36_a_version_from_an_earlier_cdkd_has_the_code_of_its_unchanged_function() {
 #[test]
 fn p36_one_of_several_versions_is_pinned_unless_its_id_has_a_hash() {
     for (id, expected) in [(HANDWRITTEN, "several"), (OF_SAM, "replace")] {
-        let mut case = released(id, &function("1", "new"));
+        let mut case = published(id, &function("1", "new"));
         case.template["Resources"]["Next"] = version();
         assert!(outcome(&case, id).contains(expected), "{id}: {}", outcome(&case, id));
     }
-    let mut case = released(HANDWRITTEN, &function("1", "new"));
+    let mut case = published(HANDWRITTEN, &function("1", "new"));
     case.template["Resources"]["Other"] = json!({"Type": FUNCTION, "Properties": function("1", "old")});
     case.template["Resources"]["Next"] =
         json!({"Type": VERSION, "Properties": {"FunctionName": {"Ref": "Other"}}});
@@ -132,7 +132,7 @@ fn p33_a_version_follows_its_function_while_it_changes_stacks() {
     let place = |stack: &str| -> ResourceLocation {
         serde_json::from_value(json!({"stack": stack, "logicalId": HANDWRITTEN})).unwrap()
     };
-    let case = released(HANDWRITTEN, &function("1", "new"));
+    let case = published(HANDWRITTEN, &function("1", "new"));
     let arrived = case.record.resource(HANDWRITTEN).unwrap().arrived(&place("Former"), &place("Web"));
     assert_eq!(outcome(&case.on_record(HANDWRITTEN, arrived), HANDWRITTEN), "replace");
 }
