@@ -324,7 +324,7 @@ impl Cause {
         Error::from_cause(&serde_json::json!(self))
     }
 
-    /// Leaves out the details, which may be too long for a response (rule F8).
+    /// Leaves out the details, which may be too long for a response (requirement F8).
     #[must_use]
     pub fn abridged(self) -> Self {
         Self { details: Map::new(), ..self }

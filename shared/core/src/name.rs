@@ -73,7 +73,7 @@ name!(
 );
 
 name!(
-    /// The name of a region in lower case: `US-EAST-1` is the region `us-east-1` (rule A15).
+    /// The name of a region in lower case: `US-EAST-1` is the region `us-east-1` (requirement A15).
     Region,
     |text| {
         let lower = text.to_ascii_lowercase();
@@ -104,7 +104,7 @@ name!(
 );
 
 name!(
-    /// The ARN of an IAM role with any path: `arn:{partition}:iam::{account}:role/{path}{name}` (rule G9).
+    /// The ARN of an IAM role with any path: `arn:{partition}:iam::{account}:role/{path}{name}` (requirement G9).
     /// The IAM User Guide describes the ARN under "IAM identifiers", and the IAM API Reference says under
     /// `CreateRole` what a path and a name may contain.
     RoleArn,

@@ -11,7 +11,7 @@
 //!   before a call to AWS.
 //!
 //! Only a [`Piece::Secret`] is replaced by a plaintext. Plain text that merely looks like a dynamic reference
-//! is never resolved (rule S15).
+//! is never resolved (requirement S15).
 
 use std::fmt;
 
@@ -31,7 +31,7 @@ pub struct Secret {
     pub account: Option<String>,
     /// The region in which the secret is read, if it is not the region of the stack.
     pub region: Option<String>,
-    /// For a secret that AWS has generated: the attribute from which it is read (rule S16).
+    /// For a secret that AWS has generated: the attribute from which it is read (requirement S16).
     pub minted: Option<GeneratedSecret>,
 }
 
@@ -91,7 +91,7 @@ pub enum Reason {
     /// The value is an attribute of a resource that this run updates, and the update may change it.
     MayChange { logical_id: String, attribute: String },
     /// The value is a dynamic reference to `ssm`. Whether it is a secret depends on the type of the SSM
-    /// parameter, which has to be looked up (rule S3).
+    /// parameter, which has to be looked up (requirement S3).
     Parameter { token: String },
     /// The value is that of an SSM parameter which an earlier stack of the run may still write.
     Unwritten { name: String },
@@ -294,7 +294,7 @@ impl Node {
         if let Node::Text(text) = self { text.as_plain() } else { None }
     }
 
-    /// Converts a string, a number or a boolean to a string, as CloudFormation does (rule T10).
+    /// Converts a string, a number or a boolean to a string, as CloudFormation does (requirement T10).
     pub fn scalar_text(&self) -> Option<Text> {
         match self {
             Node::Text(text) => Some(text.clone()),
@@ -586,7 +586,7 @@ fn reason_from_document(value: &Value) -> Option<Reason> {
 }
 
 /// Whether two stored values are equal. Numbers are compared by value, so `1` equals `1.0`, and the order of
-/// keys does not matter (rule E6).
+/// keys does not matter (requirement E6).
 pub fn same(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(a), Value::Number(b)) => {

@@ -1,4 +1,4 @@
-//! Splits a deploy into one run for each account. Every account has an installation of its own (rule G12).
+//! Splits a deploy into one run for each account. Every account has an installation of its own (requirement G12).
 
 use std::collections::{BTreeMap, BTreeSet};
 

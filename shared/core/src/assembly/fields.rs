@@ -1,4 +1,4 @@
-//! This module reads the fields of JSON documents that people and other programs wrote (rule F5). It ignores
+//! This module reads the fields of JSON documents that people and other programs wrote (requirement F5). It ignores
 //! unknown fields. For a field of the wrong type, the error names the field and the form that it should have.
 //! It never repeats the value, which may be a secret.
 

@@ -231,9 +231,9 @@ fn read_stack(id: &str, fields: &Fields<'_>, properties: &Fields<'_>, folder: &s
 /// Facts about a template that are needed before it is parsed completely.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TemplateFacts {
-    /// Whether the template has resources, or names some to forget. A stack without any is not deployed (rule T16).
+    /// Whether the template has resources, or names some to forget. A stack without any is not deployed (requirement T16).
     pub has_resources: bool,
-    /// The parameters in which the legacy synthesizer passes assets (rule A12).
+    /// The parameters in which the legacy synthesizer passes assets (requirement A12).
     pub legacy_asset_parameters: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! This module finds the templates of nested stacks in an assembly (rule A32).
+//! This module finds the templates of nested stacks in an assembly (requirement A32).
 
 use indexmap::IndexMap;
 use serde_json::Value;

@@ -1,7 +1,8 @@
 //! A zipped assembly may keep assets in other zips of its bucket, its parts. So an asset that has not changed is uploaded and
 //! stored only once.
 //!
-//! The list of the parts is a file of the first zip. It has their `ETag`s, so the `ETag` of that zip stands for all (rule U4).
+//! The list of the parts is a file of the first zip. It has their `ETag`s, so the `ETag` of that zip stands
+//! for all (requirement U4).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! This module selects the stacks that a run deploys, and sorts them by their dependencies (rules T14, E13).
+//! This module selects the stacks that a run deploys, and sorts them by their dependencies (requirements T14, E13).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,7 +117,7 @@ impl StackSelector {
             .collect()
     }
 
-    /// Adds the stacks that export what a selected stack imports (rule E13), and the stacks on which those
+    /// Adds the stacks that export what a selected stack imports (requirement E13), and the stacks on which those
     /// depend. Returns whether it added any exporter. If so, the templates of the added stacks have to be
     /// read, and this function has to be called again.
     ///
@@ -454,7 +454,7 @@ fn requested_stacks(
     Ok(selected)
 }
 
-/// Creates the error for the name of a nested stack, which cannot be deployed by itself (rule E8).
+/// Creates the error for the name of a nested stack, which cannot be deployed by itself (requirement E8).
 fn nested_stack_requested(pattern: &str) -> Option<Error> {
     let (parent, _) = pattern.split_once('~')?;
     Some(

@@ -53,7 +53,7 @@ pub struct SelectedStack {
     /// The templates of the stacks nested in this one, by their paths (see [`crate::state::tree`]). Parents
     /// come before their children.
     pub nested: IndexMap<String, NestedTemplate>,
-    /// The parameters in the manifest. Those in the input of the run take precedence (rule T15).
+    /// The parameters in the manifest. Those in the input of the run take precedence (requirement T15).
     pub parameters: IndexMap<String, String>,
     pub tags: IndexMap<String, String>,
     pub termination_protection: bool,
@@ -259,7 +259,7 @@ impl SelectedStack {
         RecordKey::new(self.name.clone(), self.region.clone())
     }
 
-    /// Returns a notice if the stack is skipped because it has no resources (rule T16). The caller has to
+    /// Returns a notice if the stack is skipped because it has no resources (requirement T16). The caller has to
     /// refuse such a stack instead if it is on record.
     pub fn skipped(&self) -> Option<String> {
         (!self.facts.has_resources).then(|| format!("stack `{}` has no resources and is skipped", self.name))
@@ -298,7 +298,7 @@ impl SelectedStack {
         nested.chain([self.template_path.clone()]).collect()
     }
 
-    /// Refuses assets of the legacy synthesizer (`UnsupportedAsset`, rule A12).
+    /// Refuses assets of the legacy synthesizer (`UnsupportedAsset`, requirement A12).
     pub fn check_synthesizer(&self) -> Result<()> {
         let legacy = self.facts.legacy_asset_parameters.iter().chain(&self.legacy_assets);
         let legacy: Vec<&str> = legacy.map(String::as_str).take(MAX_LISTED).collect();

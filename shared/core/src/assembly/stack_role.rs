@@ -1,4 +1,4 @@
-//! Decides with which role the resources of a stack are changed (rule U9).
+//! Decides with which role the resources of a stack are changed (requirement U9).
 
 use super::glob::glob_matches;
 use super::selection::SelectedStack;

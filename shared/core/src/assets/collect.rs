@@ -1,4 +1,4 @@
-//! This module lists the files that a stack needs published, and where (rule A6).
+//! This module lists the files that a stack needs published, and where (requirement A6).
 //!
 //! The list of a stack is complete, even if another stack of the run has the same asset. Stacks are deployed
 //! in parallel, and each of them needs its assets first. A list has one entry for each destination, not
@@ -26,7 +26,7 @@ pub struct File {
     pub bucket: String,
     pub key: String,
     /// The account of the role with which the CDK CLI would publish the file, if the manifest names one. cdkd
-    /// publishes with its own role, and uses this account to explain why access is denied (rule A31).
+    /// publishes with its own role, and uses this account to explain why access is denied (requirement A31).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role_account: Option<String>,
 }
@@ -154,7 +154,7 @@ impl File {
 }
 
 /// Creates the error for a destination to which AWS denies access. It says which permission is missing, and
-/// why this may be (rule A31).
+/// why this may be (requirement A31).
 ///
 /// `permission` is the permission that the call needs, such as `s3:PutObject`. `said` is the message of AWS,
 /// which may name another one, for example for the key that encrypts the bucket. `account` is the account of

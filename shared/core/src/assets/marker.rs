@@ -48,7 +48,7 @@ impl Marker {
     }
 
     /// Reads a marker. One that is incomplete or has a newer version is an error, and never counts as absent
-    /// (rule A24).
+    /// (requirement A24).
     ///
     /// Fails with `InvalidBootstrapMarker`.
     pub fn parse(bytes: &[u8], region: &Region) -> Result<Self> {

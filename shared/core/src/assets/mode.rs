@@ -41,7 +41,7 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
     }
 }
 
-/// Returns the notice for a region whose assets `cdk gc` may delete (rule A22).
+/// Returns the notice for a region whose assets `cdk gc` may delete (requirement A22).
 pub fn gc_notice(region: &Region) -> String {
     format!(
         "assets of {region} are in the storage of `cdk bootstrap`, where `cdk gc` deletes what no \

@@ -1,6 +1,6 @@
 //! Finds the buckets and repositories of an app's own from which deployed resources take their assets.
 //!
-//! An upgrade allows publishing to them (rule U5). Only a reference with the hash of an asset counts, so that a bucket which
+//! An upgrade allows publishing to them (requirement U5). Only a reference with the hash of an asset counts, so that a bucket which
 //! merely holds data does not become writable.
 
 use std::collections::BTreeSet;

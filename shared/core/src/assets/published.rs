@@ -1,8 +1,8 @@
-//! This module remembers which assets cdkd has published, so that an asset that is still there is not published again (rules
+//! This module remembers which assets cdkd has published, so that an asset that is still there is not published again (requirements
 //! A7 and A8).
 //!
 //! It is not enough that an object with the right name exists: anybody with access to the bucket can write one, even with the
-//! right size (rule U7). But S3 gives each object an `ETag`, and a registry gives each image a digest, which nobody can
+//! right size (requirement U7). But S3 gives each object an `ETag`, and a registry gives each image a digest, which nobody can
 //! choose. If it is the one that cdkd got when it published the asset, then the content is still the same.
 
 use std::collections::BTreeMap;
@@ -120,7 +120,7 @@ fn hash(texts: &[&str]) -> Hash {
 
 /// Whether a key is a hash of the content. Its last segment up to the first dot has to be a SHA-256 in the
 /// form that CDK writes. The folder before it (`bucketPrefix`) does not matter, and the hash may differ from
-/// the id of the asset (rules A9, A10).
+/// the id of the asset (requirements A9, A10).
 pub fn is_content_addressed(key: &str) -> bool {
     let name = key.rsplit('/').next().unwrap_or_default();
     let stem = name.split('.').next().unwrap_or_default();

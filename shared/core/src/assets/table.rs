@@ -190,7 +190,7 @@ impl AssetRedirections {
     }
 
     /// Returns the bucket and the key that this run uses for the destination of a file. A redirection never
-    /// changes the key (rule A9).
+    /// changes the key (requirement A9).
     ///
     /// `region` is the region of the destination, if the manifest names one.
     pub fn address(&self, bucket: &str, key: &str, region: Option<&str>) -> (String, String) {
@@ -247,7 +247,7 @@ impl AssetRedirections {
     }
 
     /// Finds the places where a final value still names the old storage. References that were left unchanged
-    /// on purpose are accepted (rule A27).
+    /// on purpose are accepted (requirement A27).
     pub fn audit(&self, value: &Value) -> Vec<Finding> {
         let mut audit = Audit { table: self, path: Vec::new(), found: Vec::new() };
         if !self.is_empty() {
@@ -381,7 +381,7 @@ fn bootstrap_destinations<'m>(
     })
 }
 
-/// Whether a destination is in the region of the stack. The case of the name does not matter (rule A15).
+/// Whether a destination is in the region of the stack. The case of the name does not matter (requirement A15).
 fn is_in_own_region(placeholders: &Placeholders, region: Option<&str>) -> bool {
     region.is_none_or(|region| placeholders.fill(region).eq_ignore_ascii_case(placeholders.region.as_str()))
 }
@@ -394,7 +394,7 @@ fn is_bootstrap_default(kind: StorageKind, name: &str, placeholders: &Placeholde
 
 /// Returns the account and the region in a name that `cdk bootstrap` gives storage by default:
 /// `cdk-<qualifier>-assets-<account>-<region>` or `cdk-<qualifier>-container-assets-<account>-<region>`. A
-/// qualifier has 1 to 10 of the characters `[a-z0-9_-]` (rule A11).
+/// qualifier has 1 to 10 of the characters `[a-z0-9_-]` (requirement A11).
 pub(crate) fn bootstrap_environment(kind: StorageKind, name: &str) -> Option<(&str, &str)> {
     let tail = match kind {
         StorageKind::Bucket => "-assets-",

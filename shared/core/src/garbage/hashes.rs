@@ -1,7 +1,7 @@
 //! Finds the hashes of assets in documents.
 //!
 //! The name of an asset contains a SHA-256 in 64 hexadecimal digits. Every text of that form counts, wherever it stands.
-//! So nothing depends on how the address around it is written (rule A16). A text that is no hash of an asset does no harm,
+//! So nothing depends on how the address around it is written (requirement A16). A text that is no hash of an asset does no harm,
 //! because no asset has it.
 
 use std::collections::BTreeSet;

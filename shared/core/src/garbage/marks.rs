@@ -1,7 +1,7 @@
 //! The marks of a region say since when nobody uses an asset, and which assets are being deleted.
 //!
 //! Every change is a conditional write of the whole document. So a run that relies on an asset, and the function that would
-//! delete it, always see each other (rule A17):
+//! delete it, always see each other (requirement A17):
 //!
 //! - An asset is deleted only if it has had a mark for a day. A run that publishes takes the mark off.
 //! - Before the asset is deleted, the mark says until when this takes. A run that comes then publishes it again after that

@@ -1,4 +1,4 @@
-//! Decides what becomes of unknown fields in an input that a person has written (rule F5).
+//! Decides what becomes of unknown fields in an input that a person has written (requirement F5).
 //!
 //! If `dryrun` were ignored, a run would act for real. If every unknown field were refused, a pipeline could not pass
 //! its own data along. So a field that resembles a known one is refused, and any other gets a warning.

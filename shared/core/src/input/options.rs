@@ -169,7 +169,7 @@ pub enum OnDataLoss {
     Refuse,
 }
 
-/// What a deploy waits for before it ends (rule P31).
+/// What a deploy waits for before it ends (requirement P31).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Wait {

@@ -1,4 +1,4 @@
-//! Outputs of other accounts that get new values before a deploy begins. Its plan treats them as not known yet (rule G12).
+//! Outputs of other accounts that get new values before a deploy begins. Its plan treats them as not known yet (requirement G12).
 
 use std::collections::BTreeSet;
 

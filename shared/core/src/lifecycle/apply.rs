@@ -168,7 +168,7 @@ impl Deploy<'_> {
             let state = engine.resource(target.logical_id).unwrap_or_else(|| state.clone());
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
         }
-        // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (rule P32).
+        // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (requirement P32).
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.before(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();

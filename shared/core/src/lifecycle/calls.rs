@@ -96,7 +96,7 @@ impl Engine<'_> {
         })
     }
 
-    /// Asks for a create on which AWS still worked when its run ended (rule P31).
+    /// Asks for a create on which AWS still worked when its run ended (requirement P31).
     pub(super) async fn stabilization(&self, request_token: &str) -> Result<Stabilization> {
         Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
     }

@@ -1,5 +1,5 @@
-//! Keeps handlers from emptying a resource that stays (rule P35). The plan knows most such cases, but not those of a rollback or
-//! a failed create, and not that a resource has become somebody else's.
+//! Keeps handlers from emptying a resource that stays (requirement P35). The plan knows most such cases, but
+//! not those of a rollback or a failed create, and not that a resource has become somebody else's.
 
 use super::engine::{Engine, RecordedResource};
 use crate::error::Result;

@@ -52,7 +52,7 @@ impl Engine<'_> {
         match step.operation {
             plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
             plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
-            // The resource state stays, because the resources in the nested stack are found through it (rule E8).
+            // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
             _ if state.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
             _ => self.dispose(&recorded, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
         }
@@ -159,8 +159,8 @@ impl Engine<'_> {
     }
 
     /// Ends a resource state's claim to a physical resource, and then makes the changes `then`. The resource
-    /// is deleted only if the policy says so, no other resource state stands for it (rule P11), and it is the
-    /// stack's own (rule P2).
+    /// is deleted only if the policy says so, no other resource state stands for it (requirement P11), and it is the
+    /// stack's own (requirement P2).
     pub(super) async fn give_up(
         &self,
         recorded: &RecordedResource,

@@ -25,7 +25,7 @@ use crate::state::{Change, Record, ResourceState};
 pub struct Settings {
     pub budget: TimeBudget,
     pub routing: Routing,
-    /// How long it takes until all services know a changed role or policy, in milliseconds (rule P25).
+    /// How long it takes until all services know a changed role or policy, in milliseconds (requirement P25).
     pub permission_delay: i64,
 }
 
@@ -41,7 +41,7 @@ pub struct Engine<'h> {
     pub(super) in_use_until: Cell<i64>,
     /// When this run has last changed a role or policy, in milliseconds since 1970.
     pub(super) permissions_changed: Cell<i64>,
-    /// Tells the schedule which resources others can use although AWS still works on them (rule P30).
+    /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
     pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
     /// The logical ids whose remnants this invocation has failed to delete.
     pub(super) undeletable: RefCell<BTreeSet<String>>,

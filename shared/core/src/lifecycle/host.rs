@@ -51,7 +51,7 @@ pub trait Host {
     /// Fails if an alarm that the deploy watches has gone off. It need not ask each time.
     fn check_alarms(&self) -> Pending<'_, Result<()>>;
 
-    /// Waits until a provider may get a further call for a type (rule P7).
+    /// Waits until a provider may get a further call for a type (requirement P7).
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()>;
 
     /// Reads the secrets that a call sends, and returns their versions.

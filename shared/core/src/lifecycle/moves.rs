@@ -1,4 +1,4 @@
-//! Keeps a resource safe while two stacks know of it: the one that it has left, and the one that has it now (rule P33).
+//! Keeps a resource safe while two stacks know of it: the one that it has left, and the one that has it now (requirement P33).
 
 use super::engine::{Engine, RecordedResource};
 use super::steps::StepEnd;

@@ -145,8 +145,9 @@ impl Engine<'_> {
         Ok(Some(state))
     }
 
-    /// Puts on record what has become of a resource on which AWS still worked when its run ended (rule P31). If its create has
-    /// failed, the resource counts as unfinished, so this run deletes it and creates it again.
+    /// Puts on record what has become of a resource on which AWS still worked when its run ended (requirement
+    /// P31). If its create has failed, the resource counts as unfinished, so this run deletes it and creates
+    /// it again.
     async fn record_stabilization(&self, logical_id: &str) -> Result<()> {
         let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
         let Some(token) = state.stabilizing() else { return Ok(()) };
@@ -159,8 +160,9 @@ impl Engine<'_> {
         self.change(vec![put(logical_id, state)]).await.map(drop)
     }
 
-    /// Takes a resource off the record whose create has failed after others could use it (rule P30), and deletes it. If AWS refuses
-    /// that because others still use it, a later clean-up deletes it after them.
+    /// Takes a resource off the record whose create has failed after others could use it (requirement P30),
+    /// and deletes it. If AWS refuses that because others still use it, a later clean-up deletes it after
+    /// them.
     pub(super) async fn discard_unfinished(&self, logical_id: &str) -> Result<End> {
         let Some(mut state) = self.resource(logical_id) else { return Ok(End::Done) };
         if !state.is_unfinished() || state.resource_type() == NESTED || self.has_open_call(logical_id) {

@@ -1,4 +1,4 @@
-//! Keeps versions and API deployments up to date with what they capture (rule P36).
+//! Keeps versions and API deployments up to date with what they capture (requirement P36).
 
 use super::apply::Deploy;
 use super::engine::{Engine, put};

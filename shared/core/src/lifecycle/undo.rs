@@ -186,7 +186,7 @@ impl Engine<'_> {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
-        // `RetainExceptOnCreate` does not keep what a failed deploy has created (rule P12).
+        // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
         if state.deletion_policy() == Some(DeletionPolicy::Retain)
             && !state.is_unfinished()
             && !self.is_shared(&own)
@@ -230,7 +230,7 @@ impl Engine<'_> {
             && (before.is_doubtful()
                 || plan::is_deleted_first(replace_policy, before, replacement.resource_type()));
         if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
-            // The create has changed the resource that was there (rule P8).
+            // The create has changed the resource that was there (requirement P8).
             return self.restore(id, before).await;
         }
         let mut changes = match &waiting {

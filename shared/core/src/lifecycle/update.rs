@@ -30,7 +30,7 @@ impl Target<'_> {
     }
 
     /// Drops operations that only repeat an unchanged property with a secret that nobody but the handler of a custom resource
-    /// knows. The resource has it already (rule S18).
+    /// knows. The resource has it already (requirement S18).
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(&self.before(state), &self.desired);
         let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
@@ -142,7 +142,7 @@ impl Engine<'_> {
             self.fit_to_model(target, state, &live, &mut patch)?;
         }
         let error = match self.call(self.patch_request(target, state, &patch, &then), Some(state)).await {
-            // The reason may be the model to which AWS has applied the patch (rules P21, P24).
+            // The reason may be the model to which AWS has applied the patch (requirements P21, P24).
             Err(error)
                 if provider.patches_live_model()
                     && matches!(Fault::of(&error), Fault::Invalid | Fault::NotUpdatable) =>
@@ -211,7 +211,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         if target.has_new_permissions {
             // A handler that is called before all services know its permissions may fail, and nobody can tell whether it may be
-            // called again (rule P25).
+            // called again (requirement P25).
             self.wait_for_permissions().await;
         }
         let old = match before {

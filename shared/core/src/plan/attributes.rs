@@ -1,4 +1,4 @@
-//! Says what a step does to an attribute of its resource (rule E47).
+//! Says what a step does to an attribute of its resource (requirement E47).
 
 use serde_json::Value;
 

@@ -37,8 +37,8 @@ use crate::value::{Node, Reason};
 /// of the whole tree. The resources with the ids in `recreate` are replaced, whether or not they have changed.
 ///
 /// # Errors
-/// Returns the errors of all resources at once: unsupported types, replacements of resources with a fixed name (rule P11), and the
-/// errors of expressions.
+/// Returns the errors of all resources at once: unsupported types, replacements of resources with a fixed
+/// name (requirement P11), and the errors of expressions.
 pub fn build(
     tree: &StackTree<'_>,
     record: &Record,
@@ -182,7 +182,7 @@ pub fn is_wanted_in(tree: &StackTree<'_>, id: &str) -> bool {
     tree.resource(id).is_some_and(|(stack, _)| is_wanted(&stack.template, &stack.conditions, parts(id).1))
 }
 
-/// Whether a resource stays on record: the template has it, and its condition is true (rule T6).
+/// Whether a resource stays on record: the template has it, and its condition is true (requirement T6).
 pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &str) -> bool {
     template.resources.get(logical_id).is_some_and(|resource| {
         !is_passed_over(resource)

@@ -1,4 +1,4 @@
-//! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (rule P35).
+//! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (requirement P35).
 
 use super::{Operation, Step};
 use crate::resource_types::{OnDelete, companion};

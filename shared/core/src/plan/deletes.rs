@@ -59,7 +59,7 @@ pub(super) fn deletes_but(
         .collect();
     let mut held = HashSet::new();
     for (number, pending) in record.pending_deletes().into_iter().enumerate() {
-        // If a resource state has the physical resource again, it is in use (rules P8, P11).
+        // If a resource state has the physical resource again, it is in use (requirements P8, P11).
         if record.resources().any(|(id, state)| pending.is_held_by(id, state)) {
             held.insert(format!("{}#{number}", pending.logical_id));
         }
@@ -128,7 +128,7 @@ pub(super) fn deletes_but(
 }
 
 /// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type
-/// (rule P12).
+/// (requirement P12).
 pub(super) fn deletion_policy(
     given: Option<DeletionPolicy>,
     type_name: &str,
@@ -155,7 +155,7 @@ pub fn policy_of(state: &ResourceState) -> DeletionPolicy {
     deletion_policy(state.deletion_policy(), state.resource_type(), state.properties())
 }
 
-/// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (rule P12).
+/// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (requirement P12).
 pub fn is_deleting(policy: DeletionPolicy, type_name: &str) -> bool {
     policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
 }

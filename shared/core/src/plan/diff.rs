@@ -75,7 +75,8 @@ fn set_apart(value: &mut Value) {
 }
 
 /// Returns the properties that get another secret although their stored forms do not differ. A [`MASK`] may stand for the secret of
-/// another resource (rule S18), and a dynamic reference may take the place of a text that only looks like it (rule S15).
+/// another resource (requirement S18), and a dynamic reference may take the place of a text that only looks
+/// like it (requirement S15).
 fn other_secrets(before: &Node, desired: &Node) -> Vec<String> {
     fn anew(before: Option<&Node>, desired: &Node) -> bool {
         match (before, desired) {
@@ -108,7 +109,7 @@ fn other_secrets(before: &Node, desired: &Node) -> Vec<String> {
 /// Creates the patch (RFC 6902) that leads from the last stored properties to the desired ones.
 ///
 /// Whole properties are set with `add`, which also replaces. Write-only properties are sent again whatever
-/// has changed, because the model that the patch is applied to does not contain them (rule P5). For the same
+/// has changed, because the model that the patch is applied to does not contain them (requirement P5). For the same
 /// reason, a write-only property that is gone is not removed. One that AWS would keep is [`reset`].
 pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value> {
     let changed = changed(before, desired);
@@ -194,7 +195,7 @@ fn send_whole_definition(type_name: &str, wanted: &Map<String, Value>, operation
 }
 
 /// Creates the patch for an update that AWS has refused because of the model to which it applied the [`patch`]. AWS adds
-/// values of its own to that model, which may be invalid, and leaves out others that it requires (rules P21 and P24).
+/// values of its own to that model, which may be invalid, and leaves out others that it requires (requirements P21 and P24).
 ///
 /// All properties are sent whole, so that they replace what AWS has added. Only create-only values stay, because a patch
 /// without them would change them. `live` is the model that AWS has, and `patch` the one that was refused.

@@ -151,10 +151,10 @@ pub struct Step {
     /// What happens to the resource when it is deleted, or to the old one when it is replaced.
     #[serde(default, deserialize_with = "stored_policy")]
     pub policy: Option<DeletionPolicy>,
-    /// Whether the resource changes only because its assets moved to another storage (rule A29).
+    /// Whether the resource changes only because its assets moved to another storage (requirement A29).
     pub repoints: bool,
     /// Whether an update or a check may turn out to be a replacement: only AWS or a handler knows, or it depends on values that
-    /// are not known yet. No other update or check replaces anything (rule P32).
+    /// are not known yet. No other update or check replaces anything (requirement P32).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_replace: bool,
     /// Whether the update is tried although AWS may want a replacement. If it does, the deploy fails and keeps the resource.
@@ -163,10 +163,10 @@ pub struct Step {
     /// In a rollback, the physical id of the resource that [returns](restoration) instead of a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restores: Option<String>,
-    /// The exports that name a resource which may be replaced. They are withdrawn before it is (rule E24).
+    /// The exports that name a resource which may be replaced. They are withdrawn before it is (requirement E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<String>,
-    /// Whether the step may delete a resource that other stacks may hold (rule E48).
+    /// Whether the step may delete a resource that other stacks may hold (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
 }
@@ -243,9 +243,9 @@ pub struct Plan {
     pub retired: RetiredExports,
     /// The resources that a rollback has retained, and that steps take back instead of creating them.
     pub undone_creates: undone_creates::UndoneCreates,
-    /// Whether a stack before this one may just have changed permissions (rule P25).
+    /// Whether a stack before this one may just have changed permissions (requirement P25).
     pub follows_permissions: bool,
-    /// Whether the deletes wait for the stacks that read from this one or depend on it (rule G13).
+    /// Whether the deletes wait for the stacks that read from this one or depend on it (requirement G13).
     pub awaits_dependents: bool,
     pub warnings: Vec<String>,
 }
@@ -327,7 +327,7 @@ impl Plan {
     }
 
     /// Returns a warning about the resources that change only because their assets moved to another storage
-    /// (rule A29).
+    /// (requirement A29).
     fn repointed(&self) -> Option<String> {
         let list = |(operation, verb): (Operation, &str)| {
             let steps = self.applies.iter().filter(|step| step.repoints && step.operation == operation);

@@ -3,7 +3,7 @@
 //! Everything in a nested stack waits for what its parent passes to it. The step of the nested stack itself
 //! comes last and writes the outputs, and whatever reads these outputs waits for that step. Deletes go the
 //! other way, and the resource state of the nested stack is deleted last: as long as anything of a nested stack is on
-//! record, its parent has a resource state for it (rule E8).
+//! record, its parent has a resource state for it (requirement E8).
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};

@@ -1,5 +1,5 @@
 //! Decides whether a resource in AWS belongs to the stack. An identifier alone never proves that, because it may be an echo
-//! of a name in the template (rule P2).
+//! of a name in the template (requirement P2).
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
 //! Finds the resources that use permissions which a run has just changed. It takes some seconds until all services know a new
-//! role or policy (rules P18 and P25).
+//! role or policy (requirements P18 and P25).
 
 use std::collections::BTreeSet;
 

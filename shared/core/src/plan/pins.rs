@@ -1,5 +1,5 @@
 //! Decides whether a [snapshot](super::snapshots) keeps an earlier state on purpose, so that unpublished code never goes live by
-//! itself (rule P36).
+//! itself (requirement P36).
 
 use indexmap::IndexMap;
 

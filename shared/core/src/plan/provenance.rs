@@ -1,4 +1,4 @@
-//! Traces the value of an export to the resources that it comes from, through nested stacks and imports (rule E48).
+//! Traces the value of an export to the resources that it comes from, through nested stacks and imports (requirement E48).
 
 use std::cell::RefCell;
 

@@ -68,8 +68,8 @@ pub(super) fn reference(state: &ResourceState) -> Node {
     Node::text(schema::reference(type_name, state.physical_id(), &model()))
 }
 
-/// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (rule S15). If a secret is
-/// masked in it, the secret is read from the resource when it is needed (rule S16). A value that comes from
+/// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (requirement S15). If a secret is
+/// masked in it, the secret is read from the resource when it is needed (requirement S16). A value that comes from
 /// the template keeps its references to secrets.
 pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> Result<Node> {
     if let Some(secret) = single_resource_stack::secret_attribute(state, name) {

@@ -10,7 +10,7 @@ use crate::references::removed::RemovedResources;
 use crate::safeguard::Safeguard;
 use crate::state::{Record, ResourceState};
 
-/// The resources of a stack tree that others may hold. No other stack has to be looked at before the rest goes (rule E38).
+/// The resources of a stack tree that others may hold. No other stack has to be looked at before the rest goes (requirement E38).
 #[derive(Clone, Debug, Default)]
 pub struct Exposure {
     /// Whether a record has exports without saying what they come from.

@@ -38,7 +38,7 @@ pub struct PropertyChange<'a> {
 
 impl PropertyChange<'_> {
     /// Decides by the properties alone. A create-only property counts as changed only if the value at its exact path differs
-    /// (rule T7).
+    /// (requirement T7).
     pub fn required(self) -> RequiredChange {
         let Self { provider, schema, before, desired } = self;
         let mut changed = changed(before, desired);
@@ -75,7 +75,7 @@ impl PropertyChange<'_> {
     pub fn required_for(self, state: &ResourceState) -> RequiredChange {
         let type_name = state.resource_type();
         let properties = state.properties();
-        // Cloud Control would update another resource of this name (rule P23).
+        // Cloud Control would update another resource of this name (requirement P23).
         let is_hidden = || facts(type_name).hidden_scope(properties).is_some();
         // What another tool has created gets a single-resource stack only by a replacement.
         let lacks_stack =
@@ -129,7 +129,7 @@ impl PropertyChange<'_> {
     }
 }
 
-/// Refuses a replacement whose fixed name does not change (rule P11).
+/// Refuses a replacement whose fixed name does not change (requirement P11).
 pub fn check_identity(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -156,7 +156,7 @@ pub fn check_identity(
 }
 
 /// Returns the properties with a fixed name or identifier that a replacement would share with the old
-/// resource, so that the two cannot exist at the same time (rule P11). There are none if the new resource
+/// resource, so that the two cannot exist at the same time (requirement P11). There are none if the new resource
 /// gets another name, or if the type deletes the old one first.
 pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
     // A name is unique only within its parent.

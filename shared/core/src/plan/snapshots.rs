@@ -1,4 +1,5 @@
-//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows its sources (rule P36).
+//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows
+//! its sources (requirement P36).
 
 use serde_json::Value;
 

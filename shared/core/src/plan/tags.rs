@@ -1,4 +1,4 @@
-//! Adds the tags of the stack to its resources (rule T12), and marks by which a resource can be found if the
+//! Adds the tags of the stack to its resources (requirement T12), and marks by which a resource can be found if the
 //! outcome of its create is unknown.
 
 use serde_json::{Map, Value, json};

@@ -2,11 +2,11 @@
 //!
 //! An invocation that enters stores a fence, waits until no earlier invocation can still be running, and only
 //! then reads the record. While it waits, its fence counts as ended, because nobody has to wait for it in turn. If another writer takes a number of the journal first, the invocation makes no
-//! further call (rules L4, L8, L11). See `docs/internals/decisions/fence-then-check-the-lock.md` and
+//! further call (requirements L4, L8, L11). See `docs/internals/decisions/fence-then-check-the-lock.md` and
 //! `docs/internals/decisions/take-over-rewrites-every-record.md`.
 //!
 //! A fence lasts only for some seconds. An invocation that works longer renews it again and again, and stops if
-//! it cannot (rule L16). See `docs/internals/decisions/leases-of-seconds.md`.
+//! it cannot (requirement L16). See `docs/internals/decisions/leases-of-seconds.md`.
 
 use super::journal::{Entry, Journal};
 use super::lock::{Hold, Unlock};
@@ -18,7 +18,7 @@ use crate::text::format_time;
 /// How often a write is tried if other writers are faster.
 const TRIES: u32 = 8;
 
-/// The time that is added to the end of a fence because clocks differ (rule L9) and calls may still be on their
+/// The time that is added to the end of a fence because clocks differ (requirement L9) and calls may still be on their
 /// way, in milliseconds.
 const CLOCK_SKEW: i64 = 1000;
 
@@ -467,7 +467,7 @@ impl Machine for FenceOff {
 }
 
 /// The machine for the first invocation of a run in a stack. It enters the stack under the lock that was just
-/// taken and reads the record (rule L7). If anyone worked there before, it applies the changes of the journal
+/// taken and reads the record (requirement L7). If anyone worked there before, it applies the changes of the journal
 /// and writes the record, even if nothing has changed: a write that an earlier invocation has sent then
 /// fails, because the `ETag` is another one.
 ///

@@ -1,6 +1,6 @@
 //! The handshake between the stacks of a run and all other stacks. A run writes what it is about to do into
 //! its own records, and then reads the records of the others. If it is refused, it leaves every record as it
-//! found it (rules E4, E18, E22, E24, E25, E27, E28). See `docs/internals/decisions/record-intent-before-looking.md`.
+//! found it (requirements E4, E18, E22, E24, E25, E27, E28). See `docs/internals/decisions/record-intent-before-looking.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ pub struct StackIntent {
 }
 
 impl StackIntent {
-    /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (rule E38).
+    /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (requirement E38).
     pub fn takes_from_others(&self) -> bool {
         self.takes == ExportLoss::All || !self.removed.is_empty()
     }
@@ -42,13 +42,13 @@ impl StackIntent {
 pub enum ExportLoss {
     /// The stack is destroyed, so its consumers lose everything.
     All,
-    /// The stack is destroyed, and it has nothing that others could import (rule E38).
+    /// The stack is destroyed, and it has nothing that others could import (requirement E38).
     Nothing,
     Some {
         /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that goes.
         lost: Vec<Withdrawal>,
         /// The exports that get another value, while whatever the old value names stays. Their consumers are
-        /// named in a warning (rule E18).
+        /// named in a warning (requirement E18).
         changed: Vec<String>,
     },
 }

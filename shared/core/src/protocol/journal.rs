@@ -285,7 +285,7 @@ pub enum RecoveryStep {
     Inspect,
 }
 
-/// Decides how to recover an open call (rules P1, P10).
+/// Decides how to recover an open call (requirements P1, P10).
 pub fn next_recovery_step(open: &Open, now: i64) -> RecoveryStep {
     match &open.request_token {
         Some(request_token) => RecoveryStep::Poll { request_token: request_token.clone() },
@@ -308,7 +308,7 @@ fn is_repeated_by_name(intent: &Intent) -> bool {
 
 /// Returns a client token: 64 characters of `[0-9a-f]`, made from the nonce of the run's lock, the stack, the
 /// logical id, the operation and the attempt. Another run never makes the same token, and another attempt,
-/// which may have another body, gets another one (rule P3).
+/// which may have another body, gets another one (requirement P3).
 pub fn client_token(
     nonce: &str,
     stack: &str,

@@ -1,4 +1,4 @@
-//! Machines that take, hold, remove and break the lock of a stack (rules L3, L4, L5, L6, L10, L12).
+//! Machines that take, hold, remove and break the lock of a stack (requirements L3, L4, L5, L6, L10, L12).
 //!
 //! Every write is conditional on the `ETag` of the lock that was read. If another writer was faster, a
 //! machine that takes or renews the lock reads it again.
@@ -142,7 +142,7 @@ impl Hold {
     }
 
     /// Creates the machine for the lock of another stack of the run. That stack may have to wait for this one
-    /// longer than a lock lasts (rule L15).
+    /// longer than a lock lasts (requirement L15).
     pub fn of_run(key: RecordKey, execution: String) -> Self {
         Self { key, execution, nonce: None, reads: 0, doing: Holding::Starting }
     }

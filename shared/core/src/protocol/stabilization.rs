@@ -1,4 +1,4 @@
-//! A run does not wait until AWS has spread a new web distribution to all edge locations (rule P31). This
+//! A run does not wait until AWS has spread a new web distribution to all edge locations (requirement P31). This
 //! module says what is noted about such resources for the schedule that follows them, and what the responses
 //! of Cloud Control mean for them.
 

@@ -49,7 +49,7 @@ pub enum Effect {
     ReplaceLock { lock: Lock, etag: String },
     /// Deletes the lock with `If-Match`. The response is [`Reply::Written`].
     DeleteLock { etag: String },
-    /// Removes the old versions of the lock (rule L10). The response is [`Reply::Done`].
+    /// Removes the old versions of the lock (requirement L10). The response is [`Reply::Done`].
     ForgetLocks,
     /// Asks for the status of an execution (`DescribeExecution`). The response is [`Reply::Execution`].
     AskExecution(String),
@@ -112,7 +112,7 @@ pub enum Effect {
     Number,
     /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
     Warn { logical_id: String, identifier: String, error: Error },
-    /// Waits until the service of this resource type may get a further call (rule P7). The response is
+    /// Waits until the service of this resource type may get a further call (requirement P7). The response is
     /// [`Reply::Done`].
     WaitForTurn { type_name: String },
 }

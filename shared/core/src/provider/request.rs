@@ -43,7 +43,7 @@ pub struct Intent {
     pub otherwise: Vec<Change>,
     /// Who carries out the call. Journals of earlier versions of cdkd do not say.
     pub provider: Option<ProviderKind>,
-    /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (rule P2).
+    /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (requirement P2).
     /// It is empty if the read has found nothing by other properties, so that any identifier is new.
     pub unused_name: Option<String>,
     /// For a create that a service may answer with the latest resource that exists, the identifier of that one before the first

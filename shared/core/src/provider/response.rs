@@ -53,7 +53,7 @@ impl Refused {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     NotFound,
-    /// Only a new resource can have the desired properties (rule P22).
+    /// Only a new resource can have the desired properties (requirement P22).
     NotUpdatable,
     /// The update would have replaced the resource, and its intent denied that.
     ReplacementDenied,

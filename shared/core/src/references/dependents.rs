@@ -1,4 +1,4 @@
-//! The rule for every delete and replacement: nothing goes that a live stack holds (rule E48).
+//! The rule for every delete and replacement: nothing goes that a live stack holds (requirement E48).
 //!
 //! A stack holds a resource if its own resources may have a value that comes from it, or if it exports such a value. It does not
 //! matter through which stacks the value has come, whether the export has changed since, or where the resource has moved.
@@ -71,7 +71,7 @@ pub struct Dependents {
 /// Finds the stacks outside of the producer's tree that hold one of the resources which it removes.
 ///
 /// # Errors
-/// Returns `StrongReferenceScanIncomplete`, which names a record that cannot be read (rule E21).
+/// Returns `StrongReferenceScanIncomplete`, which names a record that cannot be read (requirement E21).
 pub fn find<'r>(
     producer: &RecordKey,
     removed: &RemovedResources,

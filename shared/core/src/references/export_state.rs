@@ -4,7 +4,7 @@
 //! other (`docs/internals/decisions/record-intent-before-looking.md`).
 //!
 //! The consumer's second read compares the value and not only the name, because the producer may have been
-//! destroyed and deployed again between the two reads (rule E25).
+//! destroyed and deployed again between the two reads (requirement E25).
 
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ pub fn take_back(record: &mut Record) -> Vec<String> {
 /// delete. Returns the names.
 ///
 /// `earlier` are the exports that the run already found withdrawn. An earlier run may have deleted what their
-/// values name, so they stay withdrawn until a deploy publishes them anew (rule E26).
+/// values name, so they stay withdrawn until a deploy publishes them anew (requirement E26).
 pub fn take_back_except(record: &mut Record, earlier: &[String]) -> Vec<String> {
     let (left, back): (Map<String, Value>, Map<String, Value>) =
         record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(name));
@@ -93,7 +93,7 @@ pub fn take_back_except(record: &mut Record, earlier: &[String]) -> Vec<String> 
 
 /// Takes back what a run has withdrawn and claimed, if it was refused before its first call. Exports and
 /// outputs that are the same as in `found` also get the order that they have there, so that the record is as
-/// the run found it (rule E28).
+/// the run found it (requirement E28).
 pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[String]) {
     take_back_except(record, earlier);
     unclaim(record);
@@ -108,7 +108,7 @@ pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[String]) {
 }
 
 /// Remembers the values that a deploy is about to change or remove, if consumers hold them without knowing what they name
-/// (rule E48).
+/// (requirement E48).
 pub fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
@@ -166,7 +166,7 @@ pub fn publish<'n>(record: &mut Record, published: &Published, hold: impl IntoIt
             (None, None) => {}
         }
     }
-    // Another order of the same names is no change (rule E6).
+    // Another order of the same names is no change (requirement E6).
     let set = |names: &[String]| names.iter().cloned().collect::<BTreeSet<_>>();
     if set(&recorded) != set(&exports) {
         record.set_export_names(&exports);
@@ -198,14 +198,14 @@ pub fn unclaim(record: &mut Record) {
     record.set_claims(&[]);
 }
 
-/// Exports that stacks of this run give up, so that other stacks of the run may take the names (rule E29).
+/// Exports that stacks of this run give up, so that other stacks of the run may take the names (requirement E29).
 pub type DroppedExports = BTreeSet<(RecordKey, String)>;
 
 /// Checks that no other stack of the region owns one of the names. A stack owns what it exports or claims,
 /// and also what it withdraws, because that run may still be refused.
 ///
 /// # Errors
-/// Returns [`Code::ExportNameTakenError`], which lists every such name with its owner (rule E4).
+/// Returns [`Code::ExportNameTakenError`], which lists every such name with its owner (requirement E4).
 pub fn conflicts<'r>(
     own: &RecordKey,
     names: &[String],
@@ -264,7 +264,7 @@ pub enum Producer<'r> {
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value
-/// (rules E22, E25).
+/// (requirements E22, E25).
 pub fn recheck_export(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) -> Result<()> {
     let why = match producer {
         Producer::NotModified => return Ok(()),

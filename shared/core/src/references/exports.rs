@@ -3,7 +3,7 @@
 //! Unlike in CloudFormation, outputs and exports share one namespace: each output is stored under its own
 //! name and, if it is exported, also under its export name in the same map
 //! (`docs/internals/decisions/outputs-and-exports-share-names.md`). [`listing`] alone decides which keys there are, so
-//! a plan shows exactly the entries that the deploy publishes (rule E3).
+//! a plan shows exactly the entries that the deploy publishes (requirement E3).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,10 +60,10 @@ pub struct Published {
 /// Decides under which keys the outputs are published.
 ///
 /// - An export name that is also the name of another output is skipped, whatever the order of the two.
-///   Outputs whose condition is false are not in `outputs` and reserve no name (rule E2).
+///   Outputs whose condition is false are not in `outputs` and reserve no name (requirement E2).
 /// - An export name that contains a secret is skipped. One that literally spells out a dynamic reference is
-///   used as it is spelled (rule E3).
-/// - If two export names are equal, the later output is exported, with its value and its source (rule E36).
+///   used as it is spelled (requirement E3).
+/// - If two export names are equal, the later output is exported, with its value and its source (requirement E36).
 pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
@@ -194,11 +194,11 @@ pub struct Difference {
     pub withdrawn: Vec<Withdrawal>,
     /// Outputs that stay but are not exported, although others could import them because the record is below
     /// version 9. A scan looks for their consumers, which would lose the name. The outputs stay on record,
-    /// because the resources that they name stay and others can still read them (rule L8).
+    /// because the resources that they name stay and others can still read them (requirement L8).
     pub demoted: Vec<Withdrawal>,
     /// The names whose values change, if `onExportChange` forbids to change what stacks outside of the run import.
     pub forbidden_changes: Vec<Withdrawal>,
-    /// The exported names that the stack does not own yet. It claims them before it provisions (rule E4).
+    /// The exported names that the stack does not own yet. It claims them before it provisions (requirement E4).
     pub claims: Vec<String>,
 }
 
@@ -220,11 +220,11 @@ impl Withdrawal {
 /// The reason why an export is taken away.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// The template does not export it any more. This includes an export name that is now skipped (rule E23).
+    /// The template does not export it any more. This includes an export name that is now skipped (requirement E23).
     NotExported,
     /// Another stack of the same tree exports it now, or another of the run has it already. So consumers in the run keep the name.
     Moves,
-    /// Its value names the resource with this logical id, which is replaced or deleted (rule E24).
+    /// Its value names the resource with this logical id, which is replaced or deleted (requirement E24).
     Names(String),
     /// Its value changes, and the run has the option `onExportChange: refuse`.
     Changes,
@@ -246,7 +246,7 @@ impl Difference {
         self.withdrawn.iter().chain(&self.demoted).chain(&self.forbidden_changes).cloned().collect()
     }
 
-    /// Treats a changed value like one that consumers lose (rule T20).
+    /// Treats a changed value like one that consumers lose (requirement T20).
     pub fn refuse_changes(&mut self) {
         let replaced = self
             .withdrawn

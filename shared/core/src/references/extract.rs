@@ -34,7 +34,7 @@ pub fn place(prefix: &str, region: &Region) -> String {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordReferences {
-    /// Whether the record says what its stack imports. Versions below 4 had no field for it (rule E35).
+    /// Whether the record says what its stack imports. Versions below 4 had no field for it (requirement E35).
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub says_imports: bool,
     /// Whether the record says which outputs are exports. Versions below 9 do not, so they own no names.

@@ -1,4 +1,4 @@
-//! Keeps on a consumer's record which imported values its resources may have, and so which resources it holds (rule E48).
+//! Keeps on a consumer's record which imported values its resources may have, and so which resources it holds (requirement E48).
 //!
 //! A value enters before its first use, and leaves when no resource is left that was given it.
 

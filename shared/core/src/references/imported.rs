@@ -25,12 +25,12 @@ use crate::value::{Node, Piece, Reason, Text};
 pub struct Imported {
     pub exports: IndexMap<String, FoundValue>,
     pub outputs: IndexMap<OutputRead, FoundValue>,
-    /// Exports of stacks that CloudFormation manages. Nothing in them is a dynamic reference (rule S15).
+    /// Exports of stacks that CloudFormation manages. Nothing in them is a dynamic reference (requirement S15).
     pub foreign_exports: IndexMap<String, Foreign>,
     pub foreign_outputs: IndexMap<OutputRead, String>,
     /// The `ETag` of each producer's record from which a value came.
     pub etags: BTreeMap<RecordKey, String>,
-    /// Exports that are known only after the deploy of another stack of this run (rule E37).
+    /// Exports that are known only after the deploy of another stack of this run (requirement E37).
     pub later_exports: BTreeMap<String, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
     /// The exports and outputs, with their producers, that have a value now and may have another after the producer's deploy.
@@ -85,7 +85,7 @@ impl Imports for Imported {
 }
 
 /// Returns a value that is known only after the deploy of `producer`. It is certain to be text, because
-/// outputs are strings (rules T10, E17).
+/// outputs are strings (requirements T10, E17).
 fn after(producer: &RecordKey, name: &str) -> Node {
     let mut text = Text::default();
     text.push(Piece::Unknown(Reason::Other(later_value(producer, name))));
@@ -119,7 +119,7 @@ impl Imported {
             });
             source.exports.push((name.clone(), found.value.clone()));
         }
-        // The schedule destroys no stack that has a reader, so it has to see this one or be seen by it (rule G14).
+        // The schedule destroys no stack that has a reader, so it has to see this one or be seen by it (requirement G14).
         for key in &self.expiring {
             sources.entry(key).or_insert_with(|| ImportSource {
                 key: key.clone(),
@@ -131,7 +131,7 @@ impl Imported {
     }
 
     /// Returns what the record of one stack of a tree has to list. `read` is what its template reads. Outputs
-    /// of another account than `account` are not recorded (rule G7).
+    /// of another account than `account` are not recorded (requirement G7).
     pub fn of(&self, read: &template::Reads, account: &str) -> Reads {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));

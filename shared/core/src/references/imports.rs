@@ -1,7 +1,7 @@
 //! Decides what a record lists under `imports`, `outputReads`, `cfnImports`, `cfnOutputReads` and `dependsOn`. No other code does.
 //!
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
-//! that would be safe. With one too few, a producer is deleted under a live consumer (rule E5).
+//! that would be safe. With one too few, a producer is deleted under a live consumer (requirement E5).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -57,7 +57,7 @@ impl Index {
     ///
     /// # Errors
     /// Returns [`Code::UnsupportedIndexVersion`] for an index that a newer tool has written. Such an index is
-    /// never overwritten, not even to rebuild it (rule E11).
+    /// never overwritten, not even to rebuild it (requirement E11).
     pub fn parse(body: &[u8], region: &Region) -> Result<ParsedIndex> {
         let Ok(Value::Object(document)) = serde_json::from_slice(body) else {
             return Ok(ParsedIndex::Corrupt);
@@ -123,7 +123,7 @@ impl Index {
 
     pub fn lookup(&self, name: &str) -> Option<IndexEntry> {
         let entry = read(self.exports()?.get(name)?)?;
-        // An import looks only at its own region (rule E32), so an entry of another region does not count.
+        // An import looks only at its own region (requirement E32), so an entry of another region does not count.
         (entry.producer.region == self.region).then_some(entry)
     }
 
@@ -135,7 +135,7 @@ impl Index {
     /// Updates the entries of a stack from its record. Exports that it no longer has are removed.
     ///
     /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An
-    /// older record owns no name and gets only those that are free (rules E1, E4). So the order in which two
+    /// older record owns no name and gets only those that are free (requirements E1, E4). So the order in which two
     /// such stacks are indexed does not matter. An export that is only held takes no name from another stack either.
     pub fn update_for_stack(&mut self, key: &RecordKey, record: &RecordReferences, etag: Option<&str>) {
         if key.region != self.region {
@@ -181,7 +181,7 @@ impl Index {
     }
 
     /// Whether both indexes say the same, whatever the order of keys and the time of the last write. Then
-    /// nothing is written (rule E6).
+    /// nothing is written (requirement E6).
     pub fn says_the_same(&self, other: &Self) -> bool {
         let without = |index: &Self| {
             let mut document = index.document.clone();

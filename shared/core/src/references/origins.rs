@@ -1,4 +1,4 @@
-//! Keeps on a producer's record where the values of its exports come from (rule E48).
+//! Keeps on a producer's record where the values of its exports come from (requirement E48).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Predicts the exports of the stacks of a run before any of them is deployed.
 //!
-//! A plan of the whole run needs this: an export may move from one stack to another (rule E29) or disappear,
-//! and what an earlier stack will publish may be known only after its deploy (rule E37).
+//! A plan of the whole run needs this: an export may move from one stack to another (requirement E29) or disappear,
+//! and what an earlier stack will publish may be known only after its deploy (requirement E37).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,7 +121,7 @@ impl PlannedStacks {
     /// Checks that no two stacks of the run will export the same name in the same region.
     ///
     /// # Errors
-    /// Returns [`Code::ExportNameTakenError`], which lists every such name with its stacks (rule E4).
+    /// Returns [`Code::ExportNameTakenError`], which lists every such name with its stacks (requirement E4).
     pub fn check(&self) -> Result<()> {
         let mut owners: BTreeMap<(&str, &str), Vec<&RecordKey>> = BTreeMap::new();
         for member in &self.stacks {
@@ -311,7 +311,7 @@ mod tests {
         let c = key("C");
         assert_eq!(run.export(&c, "X"), Some(Ahead::After(key("P"))));
         // An output that is not exported cannot be imported, nor can an export of the same stack or another
-        // region (rule E32).
+        // region (requirement E32).
         assert_eq!(run.export(&c, "o"), None);
         assert_eq!(run.export(&key("P"), "X"), None);
         let far = RecordKey::parse("C", "eu-west-1").unwrap();

@@ -1,4 +1,4 @@
-//! Finds the stacks that read outputs with `Fn::GetStackOutput`, and those that still have an old value (rule G13).
+//! Finds the stacks that read outputs with `Fn::GetStackOutput`, and those that still have an old value (requirement G13).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,7 +109,8 @@ pub fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<(
     Ok(())
 }
 
-/// Refuses to read from a stack that a destroy has locked. An expiry looks for readers only after it has taken its lock (rule G14).
+/// Refuses to read from a stack that a destroy has locked. An expiry looks for readers only after it has
+/// taken its lock (requirement G14).
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.

@@ -1,7 +1,7 @@
 //! Finds the values of imports, and of outputs that are read with `Fn::GetStackOutput`.
 //!
 //! A [`Resolver`] reads nothing itself: it says which records it needs, the caller passes them in, and in the
-//! end it has the values. A hit in the index counts only if the producer's record still confirms it (rule
+//! end it has the values. A hit in the index counts only if the producer's record still confirms it (requirement
 //! E19). A name that the index misses is searched for in the records of the consumer's region.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,13 +60,13 @@ impl FoundValue {
 
     /// Returns the value for a consumer. `name` is that of the output or export, for errors.
     ///
-    /// A dynamic reference in it becomes a secret again. The secret is in the producer's region (rules S6, G5), or
-    /// in the region from which the producer has it (rule S19). A value that is not text stays as it is. Only
+    /// A dynamic reference in it becomes a secret again. The secret is in the producer's region (requirements S6, G5), or
+    /// in the region from which the producer has it (requirement S19). A value that is not text stays as it is. Only
     /// other tools store such values.
     ///
     /// # Errors
     /// Returns [`Code::IntrinsicResolutionRefusalError`] for a masked value if nothing says where the secret
-    /// is (rule G6).
+    /// is (requirement G6).
     pub fn node(&self, name: &str) -> Result<Node> {
         let Some(text) = self.value.as_str() else { return Ok(Node::literal(&self.value)) };
         let notes = self.text.as_ref().map(|note| json!({ "": note }));
@@ -136,7 +136,7 @@ enum State {
 
 impl Resolver {
     /// Looks up the `names` that the stack `own` imports in the index. Exports in `dropped` do not count:
-    /// stacks of this run take them away, and another one may export the name (rule E29).
+    /// stacks of this run take them away, and another one may export the name (requirement E29).
     pub fn new<'n>(
         own: &RecordKey,
         names: impl IntoIterator<Item = &'n str>,
@@ -145,7 +145,7 @@ impl Resolver {
     ) -> Self {
         let hit = |name: &str| {
             let entry = index?.lookup(name)?;
-            // A stack imports only from other stacks, and only from its own region (rule E32).
+            // A stack imports only from other stacks, and only from its own region (requirement E32).
             let served = entry.producer != *own
                 && entry.producer.region == own.region
                 && !dropped.contains(&(entry.producer.clone(), name.to_owned()));
@@ -178,7 +178,8 @@ impl Resolver {
     /// record does not confirm becomes a miss.
     ///
     /// So does every hit on a record below version 9. Such a record owns no name, and a stack that owns the
-    /// name comes first (rule E1). So does a hit on an export that is only held, because it may have moved (rule E29).
+    /// name comes first (requirement E1). So does a hit on an export that is only held, because it may have
+    /// moved (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
         let held = record.and_then(Record::deploy).unwrap_or_default().held_exports;
         for (name, state) in &mut self.names {
@@ -329,9 +330,9 @@ impl Resolver {
 /// `Ok(None)` if the source has no record. CloudFormation may have the output then.
 ///
 /// # Errors
-/// - Returns [`Code::InvalidIntrinsic`] if a stack reads its own output (rule G2).
+/// - Returns [`Code::InvalidIntrinsic`] if a stack reads its own output (requirement G2).
 /// - Returns [`Code::OutputNotFound`] if the record has no such output. The error lists those that it has,
-///   and CloudFormation is not asked (rule E33).
+///   and CloudFormation is not asked (requirement E33).
 pub fn output(
     own: &RecordKey,
     source: &RecordKey,

@@ -34,17 +34,17 @@ pub struct Scan {
     /// The consumers in the order of their keys.
     pub consumers: Vec<Consumer>,
     /// Records of the producer's region that do not say what their stacks import, because they are below
-    /// version 4. The response of the run names them (rule E35).
+    /// version 4. The response of the run names them (requirement E35).
     pub cannot_say: Vec<RecordKey>,
 }
 
 /// Finds the stacks that import from `producer` or from a stack nested in it: any export, or one of
-/// `exports`. Stacks of that same tree are not consumers, because they are deleted with it (rule E27).
+/// `exports`. Stacks of that same tree are not consumers, because they are deleted with it (requirement E27).
 ///
 /// If CloudFormation provided the value of an import, the import counts if the producer exports that name.
 ///
 /// # Errors
-/// Returns [`Code::StrongReferenceScanIncomplete`], which names the record that cannot be read (rule E21).
+/// Returns [`Code::StrongReferenceScanIncomplete`], which names the record that cannot be read (requirement E21).
 pub fn consumers<'r>(
     producer: &RecordKey,
     exports: Option<&[String]>,
@@ -319,7 +319,7 @@ pub(super) fn incomplete(producer: &RecordKey, key: &RecordKey, why: &str) -> Er
 /// must not contain consumers that are destroyed too.
 ///
 /// # Errors
-/// Returns `StackHasActiveImportsError` if a scan found consumers (rule E34).
+/// Returns `StackHasActiveImportsError` if a scan found consumers (requirement E34).
 pub fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
     let in_use: Vec<(&RecordKey, &Scan)> =
         scans.iter().filter(|(_, scan)| !scan.consumers.is_empty()).collect();

@@ -18,7 +18,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // A pending function refuses calls, versions and aliases, but not these (AWS Lambda Developer Guide,
         // "Lambda function states").
         usable_early_by: Some(&["AWS::Lambda::EventSourceMapping", "AWS::Lambda::Url"]),
-        // A function's code is uploaded again only when it changes (rule P15).
+        // A function's code is uploaded again only when it changes (requirement P15).
         not_sent_again: &["Code"],
         always_returned: Properties::Only(&["Environment"]),
         ..ORDINARY

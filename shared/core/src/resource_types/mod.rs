@@ -98,14 +98,14 @@ pub struct TypeFacts {
     pub identified_by: &'static [&'static str],
     /// The properties that name a parent within which the name is unique, unless the identifier has them.
     pub name_scope: &'static [&'static str],
-    /// A parent that the identifier lacks, and the one value of it in which Cloud Control finds resources (rule P23).
+    /// A parent that the identifier lacks, and the one value of it in which Cloud Control finds resources (requirement P23).
     pub scope_outside_identifier: Option<(&'static str, &'static str)>,
     /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own.
     /// Several resource states of a stack may stand for it.
     pub is_attachment: bool,
     pub embedded: Option<Embedded>,
     /// Whether AWS frees a resource only some time after the delete of what has used it, such as a function with its network
-    /// interfaces (rule P27).
+    /// interfaces (requirement P27).
     pub is_freed_late: bool,
     /// Whether a deploy can watch it as a rollback trigger.
     pub is_alarm: bool,
@@ -170,10 +170,10 @@ pub struct TypeFacts {
     /// Whether a resource only stores the name or the ARN of another one.
     pub only_stores_names: bool,
     /// If others can use a resource before AWS has finished it, the types that can do so in addition to those
-    /// that only store names (rule P30).
+    /// that only store names (requirement P30).
     pub usable_early_by: Option<&'static [&'static str]>,
     /// Whether a resource does its work while AWS still spreads it, so that a run does not wait for the end
-    /// of its create (rule P31).
+    /// of its create (requirement P31).
     pub stabilizes_later: bool,
     /// Whether a resource starts instances. One that starts before EC2 knows the role of its profile gets no credentials.
     pub starts_instances: bool,

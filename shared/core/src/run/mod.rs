@@ -2,7 +2,7 @@
 //!
 //! Each step is an invocation of a function. Data that is too long for a payload is a document in the runs
 //! bucket, below `runs/{name}/`. The step that writes a document returns its digest, the state machine passes
-//! the digest on, and a later step accepts the document only with this digest (rule U4). A step that is tried
+//! the digest on, and a later step accepts the document only with this digest (requirement U4). A step that is tried
 //! again may find a document that it wrote before. It recognizes the document by the ARN of the execution,
 //! because an execution of the other state machine may have the same name.
 //!
@@ -128,7 +128,7 @@ impl Run {
     /// not belong to cdkd.
     ///
     /// An execution of `cdkd-plan` is always a dry run. Its name gets a prefix that no execution can have, so that whoever may
-    /// only plan cannot overwrite the documents of a deploy (rule U8).
+    /// only plan cannot overwrite the documents of a deploy (requirement U8).
     pub fn of_execution(arn: &str) -> Option<Self> {
         let (_, of_machine) = arn.split_once(":execution:cdkd-")?;
         let (machine, name) = of_machine.split_once(':')?;

@@ -36,7 +36,7 @@ pub struct Schedule {
 pub struct Needs {
     /// The steps that have to be done.
     pub done: Vec<String>,
-    /// The steps whose resources have to be usable. They may still be running (rule P30).
+    /// The steps whose resources have to be usable. They may still be running (requirement P30).
     pub usable: Vec<String>,
 }
 

@@ -77,7 +77,7 @@ pub fn is_throttled(code: &str) -> bool {
 }
 
 /// Returns how many milliseconds to wait before the next try. The time doubles with each try, up to 20
-/// seconds (rule P7). The caller adds a random part.
+/// seconds (requirement P7). The caller adds a random part.
 pub fn backoff(attempt: u32) -> u64 {
     500_u64.saturating_mul(1 << attempt.min(10)).min(20_000)
 }

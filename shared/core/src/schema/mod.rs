@@ -287,7 +287,7 @@ impl TypeSchema {
         self.write_only.iter().any(|path| path.covers(at))
     }
 
-    /// Returns the create-only paths whose values differ between two sets of properties (rule T7).
+    /// Returns the create-only paths whose values differ between two sets of properties (requirement T7).
     pub fn changed_create_only(&self, old: &Value, new: &Value) -> Vec<&PropertyPath> {
         self.create_only.iter().filter(|path| path.differs(old, new)).collect()
     }

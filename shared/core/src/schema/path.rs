@@ -54,7 +54,7 @@ impl PropertyPath {
     }
 
     /// Whether the values at this path differ between two models. A change beside them, in the same object or
-    /// list item, does not count (rule T7). `null` counts as absent. See [`same`] for other values.
+    /// list item, does not count (requirement T7). `null` counts as absent. See [`same`] for other values.
     pub fn differs(&self, old: &Value, new: &Value) -> bool {
         differs(&self.0, Some(old), Some(new))
     }

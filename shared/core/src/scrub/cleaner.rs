@@ -22,7 +22,7 @@ pub struct Finding {
 /// Why a plaintext cannot be replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// It is a part of a name by which other stacks, or cdkd itself, find something (rule S10).
+    /// It is a part of a name by which other stacks, or cdkd itself, find something (requirement S10).
     Name,
     /// It is a part of the identifier of a resource.
     Identifier,
@@ -48,7 +48,7 @@ pub enum Field<'f> {
     /// A property that was sent to AWS. The next deploy compares it with the template, so it gets the reference that the
     /// template has.
     Property(&'f TypeSchema),
-    /// A value that AWS has returned. A reference in it would be taken for text (rule S15), so a plaintext is masked,
+    /// A value that AWS has returned. A reference in it would be taken for text (requirement S15), so a plaintext is masked,
     /// unless the property in the same place has a reference.
     FromAws,
     /// A text of a template, or of a document that was made from one.
@@ -108,7 +108,7 @@ impl<'c> Cleaner<'c> {
         self.findings.push(Finding { secret: secret.clone(), numbers, place, stays });
     }
 
-    /// Notes the plaintexts in a name, which is never changed (rule S10). A mere word in it is no secret.
+    /// Notes the plaintexts in a name, which is never changed (requirement S10). A mere word in it is no secret.
     pub fn name(&mut self, name: &str, why: Obstacle) {
         for found in self.redactor.find(name) {
             if let Some(secret) = self.secret_of(&found)
@@ -227,7 +227,7 @@ impl<'c> Cleaner<'c> {
         for piece in text.pieces() {
             match piece {
                 Piece::Plain(plain) => self.by_value(plain, field, &mut out),
-                // The plaintext of a secret may itself look like a reference (rule S2).
+                // The plaintext of a secret may itself look like a reference (requirement S2).
                 Piece::Secret(secret) if self.is_plaintext(secret) => {
                     self.by_value(&secret.token, field, &mut out);
                 }

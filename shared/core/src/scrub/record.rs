@@ -59,7 +59,7 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
     Ok([("imports".to_owned(), imports), ("outputReads".to_owned(), output_reads)].into_iter().collect())
 }
 
-/// Returns the secrets that AWS has generated and that a record has in plain text (rule S16), each with its plaintext.
+/// Returns the secrets that AWS has generated and that a record has in plain text (requirement S16), each with its plaintext.
 pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<String>)> {
     let mut found = Vec::new();
     for value in resource_states(record) {

@@ -257,7 +257,7 @@ impl Report {
     }
 
     /// Returns the stacks that were not examined in the order in which they can be: those that pass a secret on before
-    /// those that get it (rule S8).
+    /// those that get it (requirement S8).
     fn order(&self) -> Vec<String> {
         let mut needs: IndexMap<String, Vec<String>> = IndexMap::new();
         for examined in self.not_examined() {
@@ -300,7 +300,7 @@ impl Report {
     /// Returns the response of the execution. `report` and `text` are the keys of the documents in the runs bucket.
     ///
     /// # Errors
-    /// Returns `ScrubIncomplete` if a stack could not be examined (rules S8, S12), and `PlaintextSecretsFound` if anything
+    /// Returns `ScrubIncomplete` if a stack could not be examined (requirements S8, S12), and `PlaintextSecretsFound` if anything
     /// was found and `fail` is true.
     pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
         let secrets = self.secrets();

@@ -110,7 +110,7 @@ fn not_evaluated(key: &RecordKey) -> String {
 ///
 /// A deploy publishes an output under its own name and under its export name. If both are the same key for two outputs,
 /// nobody can tell which value an earlier tool has stored there, so the key gets no value. This counts every declared
-/// output, also one whose condition is false now. If the name of an export is not known, it could be any key (rule S14).
+/// output, also one whose condition is false now. If the name of an export is not known, it could be any key (requirement S14).
 fn outputs(
     template: &Template,
     evaluate: impl Fn(&Value) -> Result<Node>,

@@ -1,8 +1,8 @@
 //! Finds dynamic references, `{{resolve:service-name:reference-key}}`, which the code calls tokens.
 //!
-//! All of cdkd uses this parser, so that every part recognizes the same references (rule S5). It is used only
+//! All of cdkd uses this parser, so that every part recognizes the same references (requirement S5). It is used only
 //! for strings that a template or a person has written. Attributes of resources and imported values are never
-//! searched for references (rule S15).
+//! searched for references (requirement S15).
 //!
 //! Source: AWS CloudFormation User Guide, "Get values stored in other services using dynamic references".
 
@@ -26,7 +26,7 @@ pub enum Service {
     #[strum(serialize = "secretsmanager")]
     SecretsManager,
     /// `ssm`. The value is a secret if the type of the SSM parameter is `SecureString`, and an ordinary value
-    /// otherwise (rule S3).
+    /// otherwise (requirement S3).
     Ssm,
     /// `ssm-secure`. The value is always a secret.
     SsmSecure,

@@ -1,4 +1,4 @@
-//! Finds a plaintext in a text, also where AWS repeats it in another form (rule S22).
+//! Finds a plaintext in a text, also where AWS repeats it in another form (requirement S22).
 //!
 //! AWS does not return every value as it was sent. It cuts long values off in error messages, drops the newline at
 //! the end, writes names in lower case, and encodes what becomes part of a URL or a header.

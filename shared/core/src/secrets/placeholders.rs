@@ -2,7 +2,7 @@
 //!
 //! Between their evaluation and the call to AWS, the properties of a resource are JSON: tags are added, types
 //! are converted and patches are computed. In JSON, a dynamic reference to a secret could not be
-//! distinguished from text that looks like one (rule S15). So each secret is replaced by a placeholder, which
+//! distinguished from text that looks like one (requirement S15). So each secret is replaced by a placeholder, which
 //! consists of its number between two Unicode noncharacters. If the text itself contains the first of these
 //! noncharacters, it is escaped.
 //!

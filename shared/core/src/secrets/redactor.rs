@@ -2,8 +2,8 @@
 //!
 //! cdkd itself writes dynamic references only. But AWS repeats in attributes, models and error messages what
 //! it was sent. If a string of a model contains a secret in the same place as the template, it is replaced by
-//! the dynamic reference of the template. Any other plaintext is masked (rules S1, S7), in whatever form AWS repeats it
-//! (rule S22).
+//! the dynamic reference of the template. Any other plaintext is masked (requirements S1, S7), in whatever form AWS repeats it
+//! (requirement S22).
 
 use std::ops::Range;
 
@@ -193,7 +193,7 @@ impl Redactor {
         }
     }
 
-    /// Finds the plaintexts in a text, in any form in which AWS repeats them (rule S22). Places that overlap are joined.
+    /// Finds the plaintexts in a text, in any form in which AWS repeats them (requirement S22). Places that overlap are joined.
     pub(crate) fn find(&self, text: &str) -> Vec<Found<'_>> {
         let within = Haystack::new(text);
         let mut found: Vec<(Range<usize>, &Known)> = Vec::new();
@@ -263,7 +263,7 @@ fn key_of(secret: &Secret) -> Option<&str> {
 }
 
 /// Returns the values in a secret that is a JSON object, each with its own dynamic reference. AWS may repeat one of them
-/// alone (rule S22).
+/// alone (requirement S22).
 fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     let tokens = find_all(&secret.token);
     let whole = tokens.first().and_then(|token| parse(token).ok());
@@ -363,7 +363,7 @@ mod tests {
                 "'correct horse bat...' of ?v=correct%20horse%20battery%20staple",
                 "'{{resolve:secretsmanager:a}}...' of ?v={{resolve:secretsmanager:a}}",
             ),
-            // The plaintext of a secret may look like a dynamic reference (rule S2).
+            // The plaintext of a secret may look like a dynamic reference (requirement S2).
             (&[("{{resolve:ssm:/y}}", A)], "x {{resolve:ssm:/y}}", "x {{resolve:secretsmanager:a}}"),
         ];
         for (plains, text, expected) in table {

@@ -92,7 +92,7 @@ impl<'t> Reference<'t> {
         }
     }
 
-    /// Returns the region and account of the secret or parameter if the reference contains an ARN (rule S4).
+    /// Returns the region and account of the secret or parameter if the reference contains an ARN (requirement S4).
     pub fn home(&self) -> Option<Home<'t>> {
         match self {
             Self::SecretsManager { id, .. } => home(id),

@@ -2,7 +2,7 @@
 //! command line tool uses, and also `execution` and `nonce`.
 //!
 //! [`decide`] says what a `begin` does about a lock. The caller carries this out with requests that are
-//! conditional on the `ETag`. It never deletes a lock in order to create a new one (rule L3).
+//! conditional on the `ETag`. It never deletes a lock in order to create a new one (requirement L3).
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -15,13 +15,13 @@ use crate::text::format_time;
 /// How long a lock holds without renewal, in milliseconds. The command line tool has the same value.
 pub const HOLDS_FOR: i64 = 30 * 60 * 1000;
 
-/// How long a foreign lock still holds after its expiry, in milliseconds, because clocks differ (rule L9).
+/// How long a foreign lock still holds after its expiry, in milliseconds, because clocks differ (requirement L9).
 pub const SKEW: i64 = 60 * 1000;
 
 /// Whether an execution of Step Functions is still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// It has succeeded, failed, timed out or was aborted. Nothing else proves that it has ended (rule L12).
+    /// It has succeeded, failed, timed out or was aborted. Nothing else proves that it has ended (requirement L12).
     Ended,
     Running,
     /// Step Functions does not know the execution any more, or may not be asked about it.
@@ -134,7 +134,7 @@ impl Lock {
         self.expires_at
     }
 
-    /// Whether the lock has expired, even if the clocks differ (rule L9).
+    /// Whether the lock has expired, even if the clocks differ (requirement L9).
     pub fn has_expired(&self, now: i64) -> bool {
         now > self.expires_at() + SKEW
     }
@@ -156,7 +156,7 @@ impl Lock {
     }
 
     /// Creates the error that says who holds the lock, for what, since when and until when, and how to free
-    /// it (rule L6).
+    /// it (requirement L6).
     pub fn refusal(&self, key: &RecordKey) -> Error {
         let since = self.since();
         let owner = self.execution().unwrap_or_else(|| self.owner());
@@ -194,7 +194,7 @@ pub(crate) fn is_given_up(lock: &Lock, liveness: Liveness, now: i64) -> bool {
 /// response. That says nothing about another execution that may have taken over the lock meanwhile.
 ///
 /// The time at which a lock expires counts only if nobody can tell whether its owner still works. A run may
-/// wait for hours, for other stacks or for a slow resource (rules L12, L15).
+/// wait for hours, for other stacks or for a slow resource (requirements L12, L15).
 pub fn decide(
     found: Option<&Lock>,
     owner: &LockOwner,

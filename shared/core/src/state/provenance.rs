@@ -1,4 +1,4 @@
-//! What a record says about the resources behind the values that its stack exports and imports (rule E48).
+//! What a record says about the resources behind the values that its stack exports and imports (requirement E48).
 
 use std::collections::{BTreeMap, BTreeSet};
 

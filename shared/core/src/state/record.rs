@@ -128,7 +128,7 @@ pub struct PendingDelete {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Deploy {
-    /// The `AWS::StackId`, which the first `begin` creates (rule T11).
+    /// The `AWS::StackId`, which the first `begin` creates (requirement T11).
     pub stack_id: String,
     /// Whether a deploy has ever succeeded. Until then, a run that is rolled back to nothing leaves no
     /// record.
@@ -144,7 +144,7 @@ pub struct Deploy {
     pub termination_protection: bool,
     /// The topics that are notified of deploys.
     pub notification_arns: Vec<String>,
-    /// The role of the stack, if it is not that of cdkd (rule U9).
+    /// The role of the stack, if it is not that of cdkd (requirement U9).
     pub role: Option<RoleArn>,
     pub attempt: Option<Attempt>,
     /// By id, a digest of the physical resource that it had when the revision was published. A rollback returns to these.
@@ -501,7 +501,7 @@ impl Record {
         self.destroying.set(is_being_destroyed.then_some(true));
     }
 
-    /// Whether both records have the same content, apart from the order of keys and the last write (rule E6).
+    /// Whether both records have the same content, apart from the order of keys and the last write (requirement E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
         // Most records are equal or differ in a resource, which shows without serializing them.
         let has_resource = |(id, state): (&str, &ResourceState)| {

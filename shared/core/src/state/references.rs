@@ -194,7 +194,7 @@ impl Entry for CfnImport {
 }
 
 impl Record {
-    /// Returns the entries of a list of reads. Null elements are dropped (rule E20).
+    /// Returns the entries of a list of reads. Null elements are dropped (requirement E20).
     ///
     /// # Errors
     /// Returns `InvalidState` for an element of another form, because nobody can tell what it would protect.
@@ -229,7 +229,7 @@ impl Record {
         self.read_values.set((!values.is_empty()).then(|| values.into()));
     }
 
-    /// Whether the record can say what its stack imports. Records below version 4 cannot (rule E35).
+    /// Whether the record can say what its stack imports. Records below version 4 cannot (requirement E35).
     pub fn says_imports(&self) -> bool {
         self.version() >= SAYS_IMPORTS || self.imports.get().is_some()
     }
@@ -360,7 +360,7 @@ impl Record {
         outputs
     }
 
-    /// Returns the value of an export, which may also be `false` or `""` (rule E31).
+    /// Returns the value of an export, which may also be `false` or `""` (requirement E31).
     pub fn export(&self, name: &str) -> Option<Value> {
         self.importable().shift_remove(name)
     }

@@ -280,7 +280,7 @@ impl ResourceState {
         model
     }
 
-    /// Whether the resource is on record although its create has not ended (rule P30), or whether the nested
+    /// Whether the resource is on record although its create has not ended (requirement P30), or whether the nested
     /// stack is, although not all of its resources exist.
     pub fn is_unfinished(&self) -> bool {
         !self.own().unfinished.is_absent()
@@ -291,7 +291,7 @@ impl ResourceState {
     }
 
     /// Returns the token of the request with which Cloud Control still works on the resource, although the run
-    /// that has created it does not wait for that (rule P31).
+    /// that has created it does not wait for that (requirement P31).
     pub fn stabilizing(&self) -> Option<&str> {
         self.own().settling.as_str()
     }
@@ -479,7 +479,7 @@ impl ResourceState {
 }
 
 /// Whether two resource states of a logical id stand for the very same resource, so that neither replaces the
-/// other (rule P8).
+/// other (requirement P8).
 pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
     let scope = |state: &ResourceState| facts(state.resource_type()).hidden_scope(state.properties());
     !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)

@@ -2,7 +2,7 @@
 
 use crate::name::{Account, RecordKey};
 
-/// Makes an `AWS::StackId` from random bytes, in the form that CloudFormation uses (rule T11).
+/// Makes an `AWS::StackId` from random bytes, in the form that CloudFormation uses (requirement T11).
 pub fn new_stack_id(account: &Account, key: &RecordKey, mut random: [u8; 16]) -> String {
     // The UUID has version 4 and variant 1 (RFC 9562).
     random[6] = (random[6] & 0x0f) | 0x40;

@@ -134,14 +134,14 @@ pub fn unfinished(stack_id: &str) -> ResourceState {
     state
 }
 
-/// Returns the resources that went on record before their create has ended (rule P30).
+/// Returns the resources that went on record before their create has ended (requirement P30).
 pub fn unfinished_resources(record: &Record) -> Vec<String> {
     let states =
         record.resources().filter(|(_, state)| state.is_unfinished() && state.resource_type() != NESTED);
     states.map(|(id, _)| id.to_owned()).collect()
 }
 
-/// Returns the resources on which AWS still worked when their run ended (rule P31).
+/// Returns the resources on which AWS still worked when their run ended (requirement P31).
 pub fn stabilizing_resources(record: &Record) -> Vec<String> {
     let states = record.resources().filter(|(_, state)| state.stabilizing().is_some());
     states.map(|(id, _)| id.to_owned()).collect()

@@ -32,7 +32,7 @@ pub struct Constants {
 
 impl Constants {
     /// Returns a value that may become a part of the template's own text. One with braces may not, because it
-    /// could begin or end a dynamic reference there (rule S15).
+    /// could begin or end a dynamic reference there (requirement S15).
     fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str).filter(|value| !value.contains(['{', '}']))
     }

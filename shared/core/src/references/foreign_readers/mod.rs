@@ -1,5 +1,5 @@
 //! Decides which outputs of an adopted stack stay in its [proxy stack](super::proxy), because stacks of CloudFormation read them with
-//! `Fn::GetStackOutput` (rule E43).
+//! `Fn::GetStackOutput` (requirement E43).
 //!
 //! CloudFormation lists the importers of an export, but not the readers of an output. So its templates are searched, and an output
 //! stays if the search cannot rule a reader out.

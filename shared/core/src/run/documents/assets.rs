@@ -2,7 +2,7 @@
 //! upload that has them.
 //!
 //! Publishing reads the assets from the upload again, which must still be the one that `read-assembly` has
-//! read (rule U4). A zip is recognized by its `ETag`, and an asset below a prefix by its objects.
+//! read (requirement U4). A zip is recognized by its `ETag`, and an asset below a prefix by its objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

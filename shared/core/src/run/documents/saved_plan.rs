@@ -1,4 +1,5 @@
-//! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id stands for (rule U8).
+//! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id
+//! stands for (requirement U8).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! A stack is planned again when its turn comes, with the values that earlier stacks have produced. These checks keep it within
-//! what the plan of the run has shown (rule P34).
+//! what the plan of the run has shown (requirement P34).
 
 use std::collections::BTreeMap;
 

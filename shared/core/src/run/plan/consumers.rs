@@ -61,7 +61,7 @@ impl RunPlan<'_> {
         errors
     }
 
-    /// Refuses names that another stack of the region exports (rule E4).
+    /// Refuses names that another stack of the region exports (requirement E4).
     fn check_names(&self, own: &RecordKey, names: &[String], around: &Surroundings<'_>) -> Result<()> {
         if names.is_empty() {
             return Ok(());
@@ -110,8 +110,8 @@ impl RunPlan<'_> {
     }
 }
 
-/// Refuses the destroy of stacks from which others import, or whose resources they hold (rule E34). `all` are the stacks that go
-/// together.
+/// Refuses the destroy of stacks from which others import, or whose resources they hold (requirement E34).
+/// `all` are the stacks that go together.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if that cannot be told.

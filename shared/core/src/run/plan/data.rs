@@ -1,4 +1,4 @@
-//! Decides which losses of data a run refuses (rule P34).
+//! Decides which losses of data a run refuses (requirement P34).
 
 use indexmap::IndexSet;
 

@@ -298,7 +298,7 @@ impl RunPlan<'_> {
         self.stacks.iter().filter_map(|stack| self.protection(stack))
     }
 
-    /// Refuses to remove a stack with termination protection (rule P13). For the source of a move, the moves decide.
+    /// Refuses to remove a stack with termination protection (requirement P13). For the source of a move, the moves decide.
     fn protection(&self, stack: &StackPlan) -> Option<Error> {
         if stack.reason() != StackReason::Leaving {
             return None;

@@ -96,7 +96,7 @@ pub struct RunPlan<'c> {
     /// The edges that the stacks have on record, those that their templates have, and their order in the run.
     pub edges: Edges,
     pub moves: Moves,
-    /// The exports that stacks of the run give up, so that others of the run may use the names (rule E29).
+    /// The exports that stacks of the run give up, so that others of the run may use the names (requirement E29).
     pub dropped: DroppedExports,
     /// The followers that are not deployed, each with a warning if it keeps an old value. They count as stacks outside of the run.
     pub left_alone: BTreeMap<RecordKey, Option<String>>,

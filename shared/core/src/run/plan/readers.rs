@@ -1,4 +1,4 @@
-//! What a plan means for the stacks that read outputs, or only depend on a stack (rules G13, G14).
+//! What a plan means for the stacks that read outputs, or only depend on a stack (requirements G13, G14).
 //!
 //! Those in the run come first. Those outside of it are named, and forbid only what nobody attends.
 

@@ -1,4 +1,5 @@
-//! Finds the [snapshots](crate::plan::snapshots) that a run would leave with the name of a resource which it deletes (rule P36).
+//! Finds the [snapshots](crate::plan::snapshots) that a run would leave with the name of a resource which it
+//! deletes (requirement P36).
 //!
 //! Such a snapshot is pinned, or it is in another stack than its source.
 

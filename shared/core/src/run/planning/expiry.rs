@@ -1,5 +1,5 @@
 //! Decides which stacks the schedule warns of, and which it destroys. Nobody sees the plan of such a destroy, so it never takes a
-//! stack from under another one (rule G14).
+//! stack from under another one (requirement G14).
 
 use std::collections::BTreeSet;
 

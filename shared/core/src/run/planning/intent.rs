@@ -47,7 +47,7 @@ impl Planned {
             export_state::withdraw(record, names.iter().map(String::as_str));
         }
         if !stored {
-            // This run creates the stack. If nothing comes of it, no record must be left (rule E28).
+            // This run creates the stack. If nothing comes of it, no record must be left (requirement E28).
             note_deploy(&mut records.record, false, stack_id);
         }
     }
@@ -101,7 +101,7 @@ pub fn remove_empty_nested(record: &Record, found: &BTreeMap<String, Record>) ->
 }
 
 /// Takes the intent back. A run that was refused before its first call leaves the records as it found them
-/// (rule E28). Returns what has to be done with the record of the root.
+/// (requirement E28). Returns what has to be done with the record of the root.
 pub fn take_back(
     records: &mut StackRecords,
     found: &BTreeMap<String, Record>,

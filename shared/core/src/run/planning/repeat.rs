@@ -13,7 +13,7 @@ use crate::state::Record;
 use crate::state::tree::{NESTED, parts};
 use crate::template::Template;
 
-/// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (rule E45).
+/// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (requirement E45).
 ///
 /// # Errors
 /// Returns `PlanOutdated`.

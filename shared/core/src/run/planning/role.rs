@@ -1,4 +1,4 @@
-//! Decides with which role a step changes the resources of a stack (rule U9).
+//! Decides with which role a step changes the resources of a stack (requirement U9).
 //!
 //! The role of a stack is that of its [revision](crate::revision). A deploy with another role only notes it as an attempt until it
 //! publishes, so that a later run can finish its calls.

@@ -59,7 +59,7 @@ impl StackInputs {
     }
 
     /// Gives the parameters their values. This collects the sources, and [`template::bind`] chooses between them
-    /// (rule T15).
+    /// (requirement T15).
     ///
     /// # Errors
     /// Returns the errors of [`template::bind`].

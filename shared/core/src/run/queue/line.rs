@@ -1,4 +1,4 @@
-//! Runs that want the same stack wait in line. They get it in the order in which they were started (rule
+//! Runs that want the same stack wait in line. They get it in the order in which they were started (requirement
 //! L18).
 //!
 //! A run that has to wait stores a [`WaitingRun`] in the state bucket. Its state machine pauses, invokes
@@ -126,7 +126,7 @@ impl WaitingRun {
     }
 
     /// Returns the time until the next poll, in seconds. It grows with the time waited so far, so that a day
-    /// of waiting fits into the history of an execution (rule F2). Only the first in line can get its stacks,
+    /// of waiting fits into the history of an execution (requirement F2). Only the first in line can get its stacks,
     /// so it polls more often.
     fn pause(&self, is_first: bool, now: i64) -> u32 {
         let waited = (now - self.since) / 1000;

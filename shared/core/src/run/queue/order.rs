@@ -46,7 +46,7 @@ pub struct Uses {
 impl Uses {
     /// Reads from the records which stacks use which others. A nested stack counts as its root.
     ///
-    /// Records of stacks outside the run are ignored. So are records that do not say what they import (rule E35)
+    /// Records of stacks outside the run are ignored. So are records that do not say what they import (requirement E35)
     /// and entries that cannot be read, because the scan for consumers protects the producers, not this order.
     ///
     /// References are added in the order of the keys: imports, then resources that are held in other ways, then unfinished moves, then

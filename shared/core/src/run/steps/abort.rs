@@ -119,15 +119,16 @@ pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
 pub struct ClosedStack {
     /// Whether exports were restored, so that the index has to be updated.
     pub exports_again: bool,
-    /// Whether nothing is left of the stack, so that its records have to be deleted (rule E28).
+    /// Whether nothing is left of the stack, so that its records have to be deleted (requirement E28).
     pub gone: bool,
 }
 
 /// Updates the records of a stack that the run did not finish.
 ///
 /// After a rollback, the exports that the run withdrew are restored, because nothing was deleted yet. After
-/// any other failure they stay withdrawn until a deploy publishes them again (rule E26). A rollback also removes the imports that
-/// the run has added. `begun` says what the records had before the run. Without it, nothing is restored.
+/// any other failure they stay withdrawn until a deploy publishes them again (requirement E26). A rollback
+/// also removes the imports that the run has added. `begun` says what the records had before the run. Without
+/// it, nothing is restored.
 ///
 /// An `open` call may have created a resource. The record then stays even if it is empty, because it has the imports and the role.
 pub fn close_unfinished(

@@ -24,7 +24,7 @@ pub struct Begun {
     pub version: Option<u64>,
     /// The exports that an earlier run had begun to withdraw, by the path of each stack that was on record.
     /// The resources that they name may already be deleted, so a failure of this run does not restore these
-    /// exports (rule E26).
+    /// exports (requirement E26).
     pub withdrawing: BTreeMap<String, Vec<String>>,
     /// Whether an earlier run has left work that this one finishes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -134,7 +134,7 @@ pub fn note_first_app(records: &mut StackRecords, app: Option<&AppMembership>, s
 
 /// Notes on the record that cdkd deploys the stack, unless the record says so already. `stored` says whether
 /// the record existed before this run. If it did and has resources, another tool has deployed the stack, and
-/// the record is kept even if this run fails (rule E28).
+/// the record is kept even if this run fails (requirement E28).
 pub fn note_deploy(record: &mut Record, stored: bool, stack_id: &str) {
     if record.deploy().is_none() {
         let deployed = stored && !record.is_empty();

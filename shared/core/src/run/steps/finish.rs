@@ -19,7 +19,7 @@ use crate::run::{Document, Run, RunOperation, document};
 /// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
 pub const CAUSE: usize = 32_768;
 
-/// The number of items of a list that a response may have. `result.json` has all of them (rule F8).
+/// The number of items of a list that a response may have. `result.json` has all of them (requirement F8).
 const MAX_LISTED: usize = 20;
 
 /// The outcome of a stack or of a whole run.
@@ -112,7 +112,7 @@ pub struct StackReport {
     pub warnings: Vec<String>,
     /// The outputs in stored form. Stacks that failed or were destroyed have none.
     pub outputs: Option<Map<String, Value>>,
-    /// The resources on which AWS still works (rule P31).
+    /// The resources on which AWS still works (requirement P31).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settling: Vec<String>,
     pub steps: Vec<DoneStep>,

@@ -19,7 +19,7 @@ use crate::state::Record;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prepared {
     pub execution: String,
-    /// The exports that stacks of the run give up, so that others of the run may use the names (rule E29).
+    /// The exports that stacks of the run give up, so that others of the run may use the names (requirement E29).
     #[serde(rename = "released")]
     pub dropped: Vec<DroppedExport>,
     /// The results for the stacks, by their ids. A stack without held exports and warnings may be missing.
@@ -149,7 +149,7 @@ pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) ->
     gone.filter(|gone| within.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
 }
 
-/// Returns an error if the stack may not be destroyed, because it has termination protection (rule P13).
+/// Returns an error if the stack may not be destroyed, because it has termination protection (requirement P13).
 pub fn protection(key: &RecordKey, record: &Record) -> Option<Error> {
     record.deploy().is_some_and(|deploy| deploy.termination_protection).then(|| {
         Error::new(Code::TerminationProtected, format!("{key} has termination protection enabled"))

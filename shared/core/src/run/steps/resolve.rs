@@ -76,7 +76,7 @@ pub struct PlanDocument {
     pub awaits_dependents: bool,
     pub counts: Counts,
     pub warnings: Vec<String>,
-    /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
+    /// The outputs and exports that a deploy will publish, by their names (requirement E3). They are null for a
     /// destroy.
     pub outputs: Option<IndexMap<String, PlannedOutput>>,
 }
@@ -404,7 +404,7 @@ impl UnplannedStack {
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
     /// stacks that the template no longer has are included. No name may depend on something that is not
-    /// deployed yet (rule E30).
+    /// deployed yet (requirement E30).
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`].
@@ -667,7 +667,7 @@ impl Planned {
     }
 
     /// Returns the exports that stacks of the tree give up, so that others of it may use the names
-    /// (rule E29).
+    /// (requirement E29).
     pub fn dropped(&self) -> DroppedExports {
         let of = |(path, part): (&String, &StackChanges)| {
             let key = key_of(&self.plan.key, path);

@@ -22,7 +22,7 @@ use crate::template::{StackTree, ValueSources};
 use crate::value::Node;
 
 /// The asset storage of each region of a run. It is decided once, by the markers that `cdkd-bootstrap` writes
-/// (rule A23).
+/// (requirement A23).
 pub struct AssetStorages<'a> {
     assembly: &'a AssemblyDocument,
     account: &'a Account,
@@ -39,7 +39,7 @@ pub struct AssetStorages<'a> {
 pub struct OwnStorage<'a> {
     /// Their names, or globs for them.
     pub allowed: &'a [String],
-    /// The buckets that never get assets, whatever is allowed, because cdkd keeps its state there (rule U2).
+    /// The buckets that never get assets, whatever is allowed, because cdkd keeps its state there (requirement U2).
     pub reserved: &'a [String],
 }
 
@@ -103,8 +103,8 @@ impl<'a> AssetStorages<'a> {
         Ok((redirections, Assets { files, images }))
     }
 
-    /// Checks that the installation publishes to all these buckets and repositories (rule U5). An assembly must not be able to
-    /// write wherever the role of `publish-assets` can.
+    /// Checks that the installation publishes to all these buckets and repositories (requirement U5). An
+    /// assembly must not be able to write wherever the role of `publish-assets` can.
     fn check_destinations<'d>(
         &self,
         destinations: impl Iterator<Item = (StorageKind, Destination<'d>)>,
@@ -137,7 +137,7 @@ impl<'a> AssetStorages<'a> {
         Error::all(errors.collect())
     }
 
-    /// Returns the regions whose assets `cdk gc` may delete (rule A22). `publishing` are the stacks that publish assets.
+    /// Returns the regions whose assets `cdk gc` may delete (requirement A22). `publishing` are the stacks that publish assets.
     pub fn unprotected<'k>(&self, publishing: impl IntoIterator<Item = &'k RecordKey>) -> Vec<&'k Region> {
         let regions: BTreeSet<&Region> = publishing.into_iter().map(|key| &key.region).collect();
         let without_marker = |region: &&Region| matches!(self.storages.get(*region), Some(None));

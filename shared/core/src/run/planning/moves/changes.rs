@@ -104,8 +104,8 @@ fn evictions(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     changes
 }
 
-/// Returns the outputs of a stack that name one of its resources (rule G13). A reader may also have got the id or an attribute from
-/// an output that is gone or has changed since.
+/// Returns the outputs of a stack that name one of its resources (requirement G13). A reader may also have
+/// got the id or an attribute from an output that is gone or has changed since.
 fn outputs_naming(key: &RecordKey, record: &Record, id: &str, state: &ResourceState) -> ReadValues {
     let resource = RemovedResources::new(record, [id.to_owned()].into(), &[(id, String::new(), state)]);
     let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());

@@ -1,4 +1,4 @@
-//! Decides which resources get another logical id or stack, instead of being deleted and created (rule P33).
+//! Decides which resources get another logical id or stack, instead of being deleted and created (requirement P33).
 //!
 //! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. The properties of
 //! other resources then have values, and can be compared in the next round. [`changes`] makes the same moves in the real records.
