@@ -117,7 +117,7 @@ impl Settings {
         }
     }
 
-    /// Returns the buckets that are never used as asset storage (rule U2).
+    /// Returns the buckets that are never used as asset storage (requirement U2).
     pub fn reserved_buckets(&self) -> Vec<String> {
         let own = [self.state_bucket.clone(), self.runs_bucket.clone()];
         own.into_iter().chain(self.other_buckets.clone()).collect()

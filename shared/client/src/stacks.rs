@@ -261,7 +261,7 @@ impl Client {
         Ok(())
     }
 
-    /// Reads an object. S3 may not find a new one at first, although it lists it (rule L17).
+    /// Reads an object. S3 may not find a new one at first, although it lists it (requirement L17).
     pub(crate) async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
         let read = || self.object_of(&storage.s3, &storage.bucket, key);
         match read().await? {

@@ -70,7 +70,7 @@ impl AssetStorage {
             .hint("run `cdkdctl bootstrap` again without names: it finds the existing storage"))
     }
 
-    /// Finds out which parts cdkd has created (rule U2). Storage with a default name was created by cdkd, or by the
+    /// Finds out which parts cdkd has created (requirement U2). Storage with a default name was created by cdkd, or by the
     /// command line tool of that name. Storage with another name has a tag if cdkd has created it.
     pub async fn made_storage(&self, region: &Region, storage: &Storage) -> Result<MadeStorage> {
         let default = marker::default_storage(&self.settings.account, region);
@@ -82,7 +82,7 @@ impl AssetStorage {
         })
     }
 
-    /// Checks that the storage of a marker exists and belongs to this account (rules A14, A24). If not, the
+    /// Checks that the storage of a marker exists and belongs to this account (requirements A14, A24). If not, the
     /// run fails. Assets never go to other storage silently. The repository counts only if there are images.
     ///
     /// Fails with `AssetStorageMissing`, and with `BucketUnavailable` if the bucket belongs to another

@@ -233,7 +233,7 @@ impl ImageRegistry {
     /// Publishes a manifest. It gets the tag, if there is one. Returns the digest of the image that has the tag now.
     ///
     /// If the tag is immutable and another publisher was faster, its image stays, because the tag of an image asset is a hash
-    /// of its source (rule A20).
+    /// of its source (requirement A20).
     pub async fn put(
         &self,
         repository: &str,

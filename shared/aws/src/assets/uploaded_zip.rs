@@ -8,7 +8,7 @@ use cdkd_core::assembly::zip::{TAIL, ZipIndex, inflate, locate_end, read_directo
 
 use crate::Invocation;
 
-/// A zip whose directory has been read. A read fails with `RunDocumentChanged` if the object has changed (rule U4).
+/// A zip whose directory has been read. A read fails with `RunDocumentChanged` if the object has changed (requirement U4).
 pub struct UploadedZip<'a> {
     invocation: &'a Invocation,
     bucket: &'a str,

@@ -134,7 +134,7 @@ fn diagnostic(error: &Error) -> Diagnostic {
 }
 
 /// Makes the function write warnings and errors as JSON lines to its log group. At lower levels the SDK and
-/// the HTTP client print bodies, so these levels are not even compiled (rule S11; see `tracing` in the
+/// the HTTP client print bodies, so these levels are not even compiled (requirement S11; see `tracing` in the
 /// workspace's `Cargo.toml`).
 fn start_logging() {
     let only_errors =
@@ -161,7 +161,7 @@ pub fn connect() -> Result<(Rc<Aws>, Rc<Settings>)> {
         .region(aws_config::Region::new(settings.region.to_string()))
         .credentials_provider(SharedCredentialsProvider::new(credentials))
         // The connections of a function that was frozen are dead. So connecting and each attempt have short
-        // time limits, and there are several attempts (rule F6).
+        // time limits, and there are several attempts (requirement F6).
         .timeout_config(
             TimeoutConfig::builder()
                 .connect_timeout(Duration::from_secs(3))

@@ -2,7 +2,7 @@
 //! bucket there, if `bootstrap` has made one, because a VPC without a way out reaches only the S3 of its own region.
 //!
 //! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
-//! (rule S20). Data that a handler returns with `NoEcho` is kept for the rest of the execution, in an
+//! (requirement S20). Data that a handler returns with `NoEcho` is kept for the rest of the execution, in an
 //! encrypted SSM parameter that expires and nowhere else.
 //!
 //! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response

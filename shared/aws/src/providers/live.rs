@@ -23,7 +23,7 @@ pub struct LiveResources<'a> {
 
 impl LiveResources<'_> {
     /// Returns the model of a resource, or `None` if the resource does not exist. `schedule` names a schedule that Cloud
-    /// Control does not find (rule P23).
+    /// Control does not find (requirement P23).
     pub async fn read(
         &self,
         type_name: &str,

@@ -1,4 +1,5 @@
-//! Reads and deletes schedules through EventBridge Scheduler. Cloud Control only finds those in the default group (rule P23).
+//! Reads and deletes schedules through EventBridge Scheduler. Cloud Control only finds those in the default
+//! group (requirement P23).
 //!
 //! Sources: EventBridge Scheduler API Reference, `GetSchedule` and `DeleteSchedule`; pulumi-aws-native issue 944.
 

@@ -1,4 +1,4 @@
-//! Lets the providers act with the role of a stack (rule U9).
+//! Lets the providers act with the role of a stack (requirement U9).
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Reads records of this or another account with the credentials of a role (rules G3, G4, G8, G10, G11).
+//! Reads records of this or another account with the credentials of a role (requirements G3, G4, G8, G10, G11).
 //!
 //! `docs/internals/decisions/assume-a-role-once-per-function-process.md` says why the invocations of a run do not share
 //! the credentials. Source: AWS Security Token Service API Reference, `AssumeRole`.
@@ -142,7 +142,7 @@ pub(crate) fn refused(error: Error, read: &OutputRead, role: &RoleArn) -> Error 
     }
 }
 
-/// Refuses an output of another account that is a secret (rule G4). Its reference names a secret of that
+/// Refuses an output of another account that is a secret (requirement G4). Its reference names a secret of that
 /// account, but would be looked up in this one.
 pub(crate) fn no_secret(read: &OutputRead, role: &RoleArn, record: &Record) -> Result<()> {
     if !record.is_secret_output(&read.output) {

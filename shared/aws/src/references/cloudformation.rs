@@ -1,5 +1,5 @@
 //! Asks CloudFormation for the exports and outputs of the stacks that it manages, but only if no record has
-//! the name (rules E14, E33).
+//! the name (requirements E14, E33).
 //!
 //! See `docs/internals/decisions/ask-cloudformation-last.md`.
 //!
@@ -22,7 +22,7 @@ use crate::store::run::RunsBucket;
 use crate::{Aws, clients};
 
 /// The values of exports or outputs by name. A value that looks like a dynamic reference is ordinary text
-/// (rule S15).
+/// (requirement S15).
 pub(crate) type Published = BTreeMap<String, String>;
 
 /// A template as a request has it.

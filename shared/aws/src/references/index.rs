@@ -52,7 +52,7 @@ impl IndexStore {
     }
 
     /// Changes the index of a region, and tries again if another writer was faster. The index is not written
-    /// if it still says the same (rule E6). Returns whether it was written.
+    /// if it still says the same (requirement E6). Returns whether it was written.
     ///
     /// If a change depends on records, `change` should read them itself, after the index. Otherwise it could
     /// replace the entry of a newer record by that of an older one.
@@ -66,7 +66,7 @@ impl IndexStore {
             .change_derived(&place, async |body| {
                 let (found, mut index) = match body.map(|body| Index::parse(body, region)).transpose()? {
                     Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
-                    // The exports of the other stacks are only in their records now (rule E39).
+                    // The exports of the other stacks are only in their records now (requirement E39).
                     Some(index::ParsedIndex::Corrupt) => {
                         (None, Box::pin(self.index_from_records(region)).await?)
                     }

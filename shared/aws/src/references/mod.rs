@@ -66,7 +66,7 @@ impl EffectHandler for EstateEffects<'_> {
             Ok(match effect {
                 Effect::ReadLock(ref key) => {
                     let place = key.lock(&invocation.settings.prefix);
-                    // Most stacks are not locked, which only a listing can say for certain (rule L17).
+                    // Most stacks are not locked, which only a listing can say for certain (requirement L17).
                     if !invocation.aws.store.is_listed(&invocation.settings.state_bucket, &place).await? {
                         return Ok(Reply::Lock(None));
                     }
@@ -94,7 +94,7 @@ impl EffectHandler for EstateEffects<'_> {
     }
 }
 
-/// Adds to the error for a missing export or output why CloudFormation could not be asked for it (rule E14).
+/// Adds to the error for a missing export or output why CloudFormation could not be asked for it (requirement E14).
 fn not_asked(error: Error, why: &str) -> Error {
     tracing::warn!(why, "CloudFormation was not asked");
     error.detail("cloudFormation", why)
@@ -167,9 +167,9 @@ impl<'a> View<'a> {
     ///
     /// If a stack of this run will publish the value, it comes from the plan of that stack. Otherwise the
     /// index names the producer of an export, and the producer's record has the value. If the index does not
-    /// help, all records of the region are searched (rules E19, E32, E33, E37).
+    /// help, all records of the region are searched (requirements E19, E32, E33, E37).
     ///
-    /// `dropped` are exports that stacks of this run take away (rule E29).
+    /// `dropped` are exports that stacks of this run take away (requirement E29).
     pub async fn import(
         &self,
         own: &RecordKey,
@@ -338,7 +338,7 @@ impl<'a> View<'a> {
     }
 
     /// Reads outputs of one stack with the credentials of a role: from its record, or from CloudFormation if the role finds none
-    /// (rule G3).
+    /// (requirement G3).
     async fn read_through(
         &self,
         own: &RecordKey,
@@ -452,7 +452,7 @@ impl<'a> View<'a> {
             })
             .await;
         // The index is only a hint, so an import does not fail because it could not be written. An index with
-        // a newer version is an error all the same (rule E11).
+        // a newer version is an error all the same (requirement E11).
         match changed {
             Err(error) if error.code() == Code::UnsupportedIndexVersion => Err(error),
             _ => Ok(()),
@@ -517,13 +517,13 @@ impl<'a> View<'a> {
         try_concurrently(UNLIMITED, all).await
     }
 
-    /// Searches all records for consumers of a stack, or only of some of its exports (rules E21, E35).
+    /// Searches all records for consumers of a stack, or only of some of its exports (requirements E21, E35).
     pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[String]>) -> Result<Scan> {
         let records = self.scanned(producer).await?;
         scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
     }
 
-    /// Searches all records for the stacks that hold one of the resources which a stack removes (rule E48).
+    /// Searches all records for the stacks that hold one of the resources which a stack removes (requirement E48).
     pub async fn dependents(&self, producer: &RecordKey, removed: &RemovedResources) -> Result<Dependents> {
         let records = self.scanned(producer).await?;
         dependents::find(producer, removed, records.iter().flat_map(|region| region.iter()))
@@ -575,7 +575,7 @@ impl<'a> View<'a> {
         self.all_extracts().await
     }
 
-    /// Refuses names that another stack of the region exports (rule E4).
+    /// Refuses names that another stack of the region exports (requirement E4).
     pub async fn check_claims(
         &self,
         own: &RecordKey,

@@ -65,7 +65,7 @@ struct Fetched {
 }
 
 /// The region, id, stage and version of a secret in Secrets Manager. The region is one of them, because a
-/// secret is never used for another region (rule S4).
+/// secret is never used for another region (requirement S4).
 type Whole = (Region, String, Option<String>, Option<String>);
 
 impl SecretReader {
@@ -226,7 +226,7 @@ impl SecretReader {
         plain.map(|plain| Fetched { plain: Plaintext::new(plain), version: None }).ok_or_else(gone)
     }
 
-    /// Reads a secret that AWS has generated, from the resource that has it (rule S16).
+    /// Reads a secret that AWS has generated, from the resource that has it (requirement S16).
     async fn minted(&self, minted: &GeneratedSecret, region: &Region) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier, attribute } = minted;
         let model = self.aws.cloud_control.of(region).read(type_name, identifier).await;
@@ -456,7 +456,7 @@ impl LookupService {
     }
 
     /// Looks up what the last evaluation has asked for. Returns whether there was anything, because then the
-    /// evaluation has to be repeated. No secret is decrypted (rule S3).
+    /// evaluation has to be repeated. No secret is decrypted (requirement S3).
     ///
     /// Fails with `ParameterNotFound`, which names the reference or the parameter, or if a service does not
     /// answer.

@@ -44,7 +44,7 @@ struct SecretLocation {
 /// The values of one secret or parameter.
 struct History {
     values: Vec<Value>,
-    /// Whether the values are secrets. Those of a parameter that is no `SecureString` are not (rule S3).
+    /// Whether the values are secrets. Those of a parameter that is no `SecureString` are not (requirement S3).
     secret: bool,
 }
 

@@ -331,8 +331,9 @@ impl<'a> Bucket<'a> {
     }
 
     async fn encrypt(&self) -> Result<()> {
-        let refused =
-            |error| Error::new(Code::InternalError, format!("an encryption rule S3 does not take: {error}"));
+        let refused = |error| {
+            Error::new(Code::InternalError, format!("an encryption requirement S3 does not take: {error}"))
+        };
         let default = ServerSideEncryptionByDefault::builder()
             .sse_algorithm(self.key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms))
             .set_kms_master_key_id(self.key.map(str::to_owned))

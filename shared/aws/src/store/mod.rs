@@ -2,11 +2,12 @@
 //!
 //! Every request passes `ExpectedBucketOwner`. Every write stores a new nonce in the metadata of the object.
 //! When S3 answers 412, the nonce shows whether another writer was faster, or whether the SDK has repeated a
-//! write that had succeeded (rules L1, L13). After a 409 the write is tried again, a 412 is a conflict, and a
-//! 404 in answer to `If-Match` means that the object is gone (rule L2).
+//! write that had succeeded (requirements L1, L13). After a 409 the write is tried again, a 412 is a conflict, and a
+//! 404 in answer to `If-Match` means that the object is gone (requirement L2).
 //!
 //! After versioning was enabled for a bucket, S3 may answer 404 for new objects for up to 15 minutes (S3 user guide, "Enabling
-//! versioning on buckets"). So an object of the state bucket is missing only if a listing does not show it either (rule L17).
+//! versioning on buckets"). So an object of the state bucket is missing only if a listing does not show it
+//! either (requirement L17).
 
 pub mod buckets;
 mod entering;
@@ -175,7 +176,7 @@ impl Store {
         })
     }
 
-    /// Whether an object of the state bucket exists that S3 has not found (rule L17). Then the caller reads it again.
+    /// Whether an object of the state bucket exists that S3 has not found (requirement L17). Then the caller reads it again.
     async fn is_hidden(&self, bucket: &str, key: &str, tries: u32) -> Result<bool> {
         if bucket != self.state_bucket || !self.is_listed(bucket, key).await? {
             return Ok(false);
@@ -491,7 +492,7 @@ impl Store {
         Ok(())
     }
 
-    /// Permanently removes all versions below a prefix, so that old documents do not pile up (rule L10).
+    /// Permanently removes all versions below a prefix, so that old documents do not pile up (requirement L10).
     /// `keep_current` keeps the current version of each key.
     pub fn purge<'a>(
         &'a self,

@@ -1,7 +1,7 @@
 //! Reads and writes objects of any size, such as uploads and assets.
 //!
 //! S3 shows only complete objects. An object is visible once its last byte has arrived and its checksum is
-//! right, and an object in parts once it has been completed (rule A7). This module never holds more than one
+//! right, and an object in parts once it has been completed (requirement A7). This module never holds more than one
 //! part of an object in memory.
 
 use aws_sdk_s3::Client;

@@ -94,7 +94,7 @@ impl Records<'_> {
             let mut found = store.get_version(bucket, &place, None).await?;
             let mut listed = Vec::new();
             if found.is_none() {
-                // The listing shows both a record that S3 does not find yet (rule L17) and one of version 1.
+                // The listing shows both a record that S3 does not find yet (requirement L17) and one of version 1.
                 listed = store.list(bucket, &format!("{}/{}/", settings.prefix, key.stack)).await?;
                 if listed.iter().any(|object| object.key == place) {
                     found = self.get(&place).await?;

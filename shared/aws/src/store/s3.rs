@@ -98,7 +98,7 @@ pub(super) struct S3 {
     config: SdkConfig,
     home: Client,
     pub account: String,
-    /// The client for each bucket. The region of a bucket is looked up only once (rule E9).
+    /// The client for each bucket. The region of a bucket is looked up only once (requirement E9).
     clients: RefCell<BTreeMap<String, Rc<OnceCell<Client>>>>,
 }
 

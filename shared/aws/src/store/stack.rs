@@ -3,9 +3,10 @@
 //! A [`Session`] is the time that an invocation spends under the lock of its run. `Session::enter` checks
 //! that the run holds the lock, stores a fence, and waits until no earlier invocation can still be running.
 //! While the invocation works, it renews the fence every few seconds. If it cannot, its work is dropped in the
-//! middle, as if Lambda had ended the function (rule L16). `Session::leave` stores that the invocation has ended. Every write of a record depends on the `ETag` of
-//! the one before, and every object of the journal is created with `If-None-Match: *`. An invocation that
-//! loses either race stops before its next call (rules L4, L8, L11).
+//! middle, as if Lambda had ended the function (requirement L16). `Session::leave` stores that the invocation
+//! has ended. Every write of a record depends on the `ETag` of the one before, and every object of the
+//! journal is created with `If-None-Match: *`. An invocation that loses either race stops before its next
+//! call (requirements L4, L8, L11).
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -236,7 +237,7 @@ impl Session {
     }
 
     /// Renews the locks of the run's other stacks, because nobody else does so while they wait for this one
-    /// (rule L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
+    /// (requirement L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
     /// that it is lost.
     async fn renew_waiting(&self) {
         let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;

@@ -132,7 +132,7 @@ impl StackRecordStore {
         })
     }
 
-    /// Replaces a record by one conditional write. A record is never deleted and written again (rule L8).
+    /// Replaces a record by one conditional write. A record is never deleted and written again (requirement L8).
     async fn put(&mut self, path: &str, mut record: Record) -> Result<Record> {
         // This does not raise the version of the record. Only a step that publishes outputs does so, because
         // a record below version 9 cannot say which of its outputs are exports.

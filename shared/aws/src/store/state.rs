@@ -24,7 +24,7 @@ impl StateBucket {
         let condition = earlier.map_or(Condition::Absent, Condition::Matches);
         let is_written = matches!(store.put(bucket, key, body, condition).await?, Written::Yes(_));
         if is_written && earlier.is_some() {
-            // Old versions are removed, so that they do not pile up (rule L10).
+            // Old versions are removed, so that they do not pile up (requirement L10).
             store.purge(bucket, key, true).await?;
         }
         Ok(is_written)
@@ -46,7 +46,7 @@ impl StateBucket {
             })
             .await?;
         if is_written && is_there {
-            // Old versions are removed, so that they do not pile up (rule L10).
+            // Old versions are removed, so that they do not pile up (requirement L10).
             store.purge(bucket, key, true).await?;
         }
         Ok(is_written)
