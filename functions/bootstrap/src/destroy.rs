@@ -1,8 +1,8 @@
 //! This module removes the asset storage of a region, and the state bucket if the input asks for it, unless a
-//! record refers to it or may refer to it (rule A18).
+//! record refers to it or may refer to it (requirement A18).
 //!
 //! The marker is deleted last, so a run that died can be started again until all that the marker names is
-//! gone. A bucket or repository that existed before cdkd used it stays, with all that it contains (rule U2).
+//! gone. A bucket or repository that existed before cdkd used it stays, with all that it contains (requirement U2).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! `cdkd-bootstrap` creates, describes and removes the state bucket and the asset storage of a region.
-//! Nothing else creates asset storage or a marker (rule A21).
+//! Nothing else creates asset storage or a marker (requirement A21).
 //!
 //! The input is `{region?, action?: "create" | "info" | "destroy", assets?, useCdkBootstrapAssets?, assetBucket?,
 //! containerRepo?, blobMounting?, force?, dryRun?, includeStateBucket?}`. `docs/contracts.md` describes the responses.

@@ -103,7 +103,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     report(&payload, &invocation, &region, &assets, &reasons).await
 }
 
-/// Lists the assets in those parts of the storage that cdkd has created. It does not clean other ones (rule U2).
+/// Lists the assets in those parts of the storage that cdkd has created. It does not clean other ones (requirement U2).
 async fn list(invocation: &Invocation, region: &Region, storage: &Storage) -> Result<Vec<StoredAsset>> {
     let made = invocation.assets.made_storage(region, storage).await?;
     let mut assets = Vec::new();

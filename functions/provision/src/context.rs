@@ -121,7 +121,7 @@ impl<'s> Context<'s> {
     }
 }
 
-/// Returns a schedule that Cloud Control does not find, because it is in a group (rule P23).
+/// Returns a schedule that Cloud Control does not find, because it is in a group (requirement P23).
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
     Some(Schedule { name: address.identifier.to_owned(), ..Schedule::of_state(address.state?)? })
 }

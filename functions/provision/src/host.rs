@@ -120,7 +120,8 @@ impl Host for AwsHost<'_> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
             let body = request.placeholders.node(&request.body);
-            // Only the secrets that are sent have to be readable. An unchanged property may have one that is not kept (rule S18).
+            // Only the secrets that are sent have to be readable. An unchanged property may have one that is
+            // not kept (requirement S18).
             let versions = secrets.reader.read_secrets(body.secrets()).await?;
             // AWS may also repeat secrets that the resource was given before.
             let state = self.context.record.borrow().resource(&request.logical_id);

@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 
 use crate::IN_FLIGHT;
 
-/// Leaves out stacks without resources (rule T16). Returns those that are on record, which count as having left the app.
+/// Leaves out stacks without resources (requirement T16). Returns those that are on record, which count as having left the app.
 pub(crate) async fn leave_out_empty(
     invocation: &Invocation,
     selection: &mut Selection,
@@ -71,7 +71,7 @@ async fn check_stack(
     let sources = stack.sources(&input.parameters);
     let template = Template::parse(&stack.template, stack.name.as_str());
     if input.options.publish_only {
-        // Publishing needs no parameters, but a secret in plain text was given away all the same (rule S21). Assets can
+        // Publishing needs no parameters, but a secret in plain text was given away all the same (requirement S21). Assets can
         // also be published for a template that cdkd cannot deploy.
         if let Some(template) = template.ok()
             && stack.skipped().is_none()
@@ -108,7 +108,7 @@ async fn check_registry(invocation: &Invocation, region: &Region, types: Unliste
 /// Types that only the registry of the account may know, each with the place of a resource.
 type UnlistedTypes = BTreeMap<String, TemplateLocation>;
 
-/// Checks what can be checked without the record. A secret in plain text is refused before it is written anywhere (rule
+/// Checks what can be checked without the record. A secret in plain text is refused before it is written anywhere (requirement
 /// S17).
 fn check_template(
     stack: &SelectedStack,

@@ -44,7 +44,7 @@ pub(crate) fn add(
 }
 
 /// Looks after the deployed stacks that are empty in the app, and that are not in the run yet. They are pruned, or with `auto` their
-/// resources may move within their stage. Otherwise the run is refused (rule T16).
+/// resources may move within their stage. Otherwise the run is refused (requirement T16).
 pub(crate) async fn add_emptied(
     invocation: &Invocation,
     selection: &mut Selection,

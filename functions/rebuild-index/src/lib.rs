@@ -2,7 +2,7 @@
 //! `references.json`.
 //!
 //! Writes and deletes of `state.json` reach it through EventBridge and a queue. It reads the record as it is
-//! now, so events may come twice, late, in any order, or because cdkd itself wrote the record (rule F4). For
+//! now, so events may come twice, late, in any order, or because cdkd itself wrote the record (requirement F4). For
 //! a whole batch it reads and writes the documents of each region only once. The requests `{"region": …}` and
 //! `{"all": true}` create both documents anew.
 

@@ -50,7 +50,7 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         || survey::verdict(invocation, &view, &plan, Timing::Ahead).await?.check().is_err()
         || is_busy(invocation, &keys).await?
     {
-        // A run asks CloudFormation for its exports only once (rule E14).
+        // A run asks CloudFormation for its exports only once (requirement E14).
         return Ok(view.keep_foreign_exports(run.clone()).await?.into());
     }
     let run = documents.write(&unchanged).await?;

@@ -182,7 +182,7 @@ impl<'e> Examiner<'e> {
         })
     }
 
-    /// Examines a unit. A failure is a part of the result, because the other units are examined all the same (rule S12).
+    /// Examines a unit. A failure is a part of the result, because the other units are examined all the same (requirement S12).
     ///
     /// Fails only with `EarlierInvocationAlive`. Then Step Functions repeats the call, and the unit is examined again.
     async fn unit(&self, number: usize, unit: &Unit) -> Result<Examined> {

@@ -79,7 +79,7 @@ impl Provider for CustomProvider<'_> {
         Box::pin(ready(Err(refusal("UnsupportedAction", &format!("a {} cannot be read", address.type_name)))))
     }
 
-    /// Deletes the response of a handler (rule S20). If this fails, it is deleted at the end of the run, or expires.
+    /// Deletes the response of a handler (requirement S20). If this fails, it is deleted at the end of the run, or expires.
     fn forget<'a>(&'a self, intent: &'a Intent) -> Pending<'a, ()> {
         Box::pin(async move {
             let Some(key) = self.responses.borrow_mut().remove(&intent.client_token) else { return };

@@ -11,7 +11,7 @@ use cdkd_core::{Kind, Result};
 
 use crate::each;
 
-/// Deletes the secrets that custom resources have returned, and responses that nobody waits for (rule S20).
+/// Deletes the secrets that custom resources have returned, and responses that nobody waits for (requirement S20).
 /// The next run recovers a call that is still open, so its response stays, for a day at most.
 ///
 /// Fails only with errors that may pass by themselves. After any other, the rest is left to expire.

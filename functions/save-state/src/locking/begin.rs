@@ -242,7 +242,7 @@ async fn clear(invocation: &Invocation, key: RecordKey) -> Result<()> {
     invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), false).await
 }
 
-/// Stores a fence, reads the record under the lock (rule L7), and applies the changes in the journal of an
+/// Stores a fence, reads the record under the lock (requirement L7), and applies the changes in the journal of an
 /// earlier run.
 async fn load(
     invocation: &Invocation,
@@ -300,7 +300,7 @@ async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
     Edges::on_record(&records).shortcuts(leaving)
 }
 
-/// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (rule E34), and writes
+/// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (requirement E34), and writes
 /// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
 async fn write_run_documents(
     invocation: &Invocation,
@@ -361,7 +361,7 @@ async fn write_run_documents(
     Ok((documents.write(&config).await?, config))
 }
 
-/// Whether the document of a destroy contains only what the input names (rule U1). Only then does it come
+/// Whether the document of a destroy contains only what the input names (requirement U1). Only then does it come
 /// from an earlier try.
 fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
     let named = |key: &RecordKey| {
@@ -421,7 +421,7 @@ async fn was_destroyed(invocation: &Invocation, name: &StackName, asked: Option<
     Ok(deleted.iter().any(|key| key.ends_with("/state.json")))
 }
 
-/// Finds the region in which a stack is on record. Two regions are ambiguous (rule E34).
+/// Finds the region in which a stack is on record. Two regions are ambiguous (requirement E34).
 async fn find(
     invocation: &Invocation,
     estate: &Estate,

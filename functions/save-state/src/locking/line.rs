@@ -1,4 +1,4 @@
-//! Locks the stacks of a run when its turn in line has come (rule L18).
+//! Locks the stacks of a run when its turn in line has come (requirement L18).
 //!
 //! [`cdkd_core::run::queue::line`] decides whose turn it is. This module reads and writes the documents of the
 //! waiting runs, and takes the locks.

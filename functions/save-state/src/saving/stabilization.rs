@@ -1,4 +1,4 @@
-//! Follows the resources on which AWS still works after their run has ended (rule P31).
+//! Follows the resources on which AWS still works after their run has ended (requirement P31).
 //!
 //! `commit` notes them in the state bucket. The schedule that looks at all locks asks Cloud Control about
 //! them. If a create has failed, an alarm tells people. The record changes with the next run, which finds the

@@ -1,8 +1,8 @@
 //! `sweep` unlocks the stacks of an execution that ended without doing so, because it was stopped, timed out,
-//! or failed where no `Catch` sees it (rule F7). It also removes the execution from the line of those that wait for a lock.
+//! or failed where no `Catch` sees it (requirement F7). It also removes the execution from the line of those that wait for a lock.
 //!
 //! An event of Step Functions names one execution. The schedule names none, and then every lock is looked at,
-//! in case an event was missed. In both cases Step Functions says whether an execution has ended (rule U6),
+//! in case an event was missed. In both cases Step Functions says whether an execution has ended (requirement U6),
 //! and the locks say which stacks it holds. So nobody can take a stack from a live run by invoking this
 //! function, or by writing what looks like documents of a run.
 
