@@ -1,5 +1,5 @@
-//! `cargo xtask corpus` checks real cloud assemblies without AWS: their assets can be redirected (rule A1), and each is planned or
-//! refused with advice.
+//! `cargo xtask corpus` checks real cloud assemblies without AWS: their assets can be redirected (requirement
+//! A1), and each is planned or refused with advice.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -13,10 +13,10 @@ const MACHINES: [&str; 5] = ["deploy", "destroy", "drift", "plan", "scrub"];
 /// Those that examine all stacks.
 const SEARCHES: [&str; 2] = ["drift", "scrub"];
 
-/// The letters of the groups in `docs/internals/rules.md`. The name of a rule is its letter and a number.
+/// The letters of the groups in `docs/internals/rules.md`. The name of a requirement is its letter and a number.
 const GROUPS: &str = "EGSATLPFU";
 
-/// The line in `docs/internals/rules.md` that marks a rule without a test.
+/// The line in `docs/internals/rules.md` that marks a requirement without a test.
 const NOT_BUILT: &str = "Not built yet.";
 
 /// Marks of comments that cite notes which were never part of this repository.
@@ -287,35 +287,36 @@ pub(crate) fn sources() -> Vec<(String, String)> {
     sources
 }
 
-/// Returns the rules of `docs/internals/rules.md`, and whether each is marked as not built.
-fn rules() -> BTreeMap<String, bool> {
+/// Returns the requirements of `docs/internals/rules.md`, and whether each is marked as not built.
+fn requirements() -> BTreeMap<String, bool> {
     let page = fs::read_to_string(workspace::root().join("docs/internals/rules.md")).unwrap();
-    let mut rules = BTreeMap::new();
-    for rule in page.split("\n### ").skip(1) {
-        let (heading, text) = rule.split_once('\n').unwrap();
+    let mut requirements = BTreeMap::new();
+    for requirement in page.split("\n### ").skip(1) {
+        let (heading, text) = requirement.split_once('\n').unwrap();
         let (number, _title) = heading
             .split_once(": ")
             .unwrap_or_else(|| panic!("docs/internals/rules.md: `{heading}` has no title"));
         assert!(
-            is_rule(number),
+            is_requirement(number),
             "docs/internals/rules.md: `{number}` is not one of the letters {GROUPS} and a number"
         );
         let is_marked = text.lines().any(|line| line == NOT_BUILT);
         assert!(
-            rules.insert(number.to_owned(), is_marked).is_none(),
+            requirements.insert(number.to_owned(), is_marked).is_none(),
             "docs/internals/rules.md has {number} twice"
         );
     }
-    rules
+    requirements
 }
 
-fn is_rule(word: &str) -> bool {
+fn is_requirement(word: &str) -> bool {
     word.strip_prefix(|letter| GROUPS.contains(letter))
         .is_some_and(|number| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
-/// Returns the rules that a text cites: `rule E24`, `rules L1 and L13`, `(E10, E28)`, or `E28: …` at the beginning of
-/// a comment or message. A number alone does not count, because `S3` and `P1` are also other things.
+/// Returns the requirements that a text cites: `requirement E24`, `requirements L1 and L13`, `(E10, E28)`, or
+/// `E28: …` at the beginning of a comment or message. A number alone does not count, because `S3` and `P1`
+/// are also other things.
 fn cited(text: &str) -> BTreeSet<&str> {
     let mut cited = BTreeSet::new();
     let mut in_list = false;
@@ -326,17 +327,19 @@ fn cited(text: &str) -> BTreeSet<&str> {
             continue;
         }
         let begins = word.trim_start_matches('"').strip_prefix(bare) == Some(":");
-        if is_rule(bare) && (in_list || begins || word.starts_with('(')) {
+        if is_requirement(bare) && (in_list || begins || word.starts_with('(')) {
             cited.insert(bare);
             in_list = !word.ends_with([')', '.', ':', ';']);
         } else {
-            in_list = ["rule", "rules", "Rule", "Rules"].contains(&bare) || (in_list && bare == "and");
+            let is_keyword = ["requirement", "requirements", "rule", "rules"]
+                .contains(&bare.to_ascii_lowercase().as_str());
+            in_list = is_keyword || (in_list && bare == "and");
         }
     }
     cited
 }
 
-/// Returns the rules that the tests of a source show. The names of these functions begin with them, as in `a7_a8_…`.
+/// Returns the requirements that the tests of a source show. The names of these functions begin with them, as in `a7_a8_…`.
 fn shown(text: &str) -> BTreeSet<String> {
     let names = text.lines().filter_map(|line| {
         let line = line.trim_start();
@@ -344,7 +347,7 @@ fn shown(text: &str) -> BTreeSet<String> {
         rust.or_else(|| line.strip_prefix("def test_"))
     });
     names
-        .flat_map(|name| name.split('_').map(str::to_ascii_uppercase).take_while(|word| is_rule(word)))
+        .flat_map(|name| name.split('_').map(str::to_ascii_uppercase).take_while(|word| is_requirement(word)))
         .collect()
 }
 
@@ -353,28 +356,28 @@ fn is_page(path: &str) -> bool {
 }
 
 #[test]
-fn every_rule_that_is_cited_is_in_the_list() {
-    let rules = rules();
+fn every_requirement_that_is_cited_is_in_the_list() {
+    let requirements = requirements();
     let mut unknown = Vec::new();
     for (path, text) in sources() {
         let tests = shown(&text);
         let numbers: BTreeSet<&str> =
             cited(&text).into_iter().chain(tests.iter().map(String::as_str)).collect();
-        let missing = numbers.into_iter().filter(|number| !rules.contains_key(*number));
+        let missing = numbers.into_iter().filter(|number| !requirements.contains_key(*number));
         unknown.extend(missing.map(|number| format!("{number} in {path}")));
     }
     assert!(
         unknown.is_empty(),
-        "docs/internals/rules.md does not have these rules: correct the number, or describe the rule there: {unknown:#?}"
+        "docs/internals/rules.md does not have these requirements: correct the number, or describe the requirement there: {unknown:#?}"
     );
 }
 
 #[test]
-fn every_rule_has_a_test_or_is_marked_as_not_built() {
+fn every_requirement_has_a_test_or_is_marked_as_not_built() {
     let tested: BTreeSet<String> = sources().iter().flat_map(|(_, text)| shown(text)).collect();
     let mut untested = Vec::new();
     let mut built = Vec::new();
-    for (number, is_marked) in rules() {
+    for (number, is_marked) in requirements() {
         match (tested.contains(&number), is_marked) {
             (false, false) => untested.push(number),
             (true, true) => built.push(number),
@@ -383,12 +386,12 @@ fn every_rule_has_a_test_or_is_marked_as_not_built() {
     }
     assert!(
         untested.is_empty(),
-        "no test has a name that begins with the number of these rules: write one (`fn e24_…`), or put the line \
+        "no test has a name that begins with the number of these requirements: write one (`fn e24_…`), or put the line \
          `{NOT_BUILT}` below their headings in docs/internals/rules.md: {untested:?}"
     );
     assert!(
         built.is_empty(),
-        "these rules have a test now: remove the line `{NOT_BUILT}` below their headings in docs/internals/rules.md: {built:?}"
+        "these requirements have a test now: remove the line `{NOT_BUILT}` below their headings in docs/internals/rules.md: {built:?}"
     );
 }
 

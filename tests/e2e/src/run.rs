@@ -3,7 +3,7 @@
 use cdkd_test_support::Outcome;
 use serde_json::Value;
 
-/// The most bytes that the input or output of a state may have (rule F1).
+/// The most bytes that the input or output of a state may have (requirement F1).
 const LIMIT: usize = 200 * 1024;
 
 /// An execution and how it ended.
@@ -66,7 +66,7 @@ impl Run {
         most
     }
 
-    /// Checks that no state has more than 200 KB of input or output (rule F1).
+    /// Checks that no state has more than 200 KB of input or output (requirement F1).
     #[track_caller]
     pub(crate) fn check_payloads(&self) {
         assert!(self.largest_payload() <= LIMIT, "an event carries {} bytes", self.largest_payload());

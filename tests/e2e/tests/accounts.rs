@@ -106,7 +106,7 @@ fn g8_g10_fifty_outputs_of_another_account_through_one_role() {
     assert!((1..=2).contains(&times), "{times} calls of AssumeRole");
     let record = world.record("Abroad");
     assert_eq!(record["resources"]["P7"]["properties"]["Value"], "vpc-7");
-    // The read is weak and from another account, so the record does not list it (rule G7).
+    // The read is weak and from another account, so the record does not list it (requirement G7).
     assert_eq!(record.get("outputReads"), None, "{record}");
     assert_eq!(world.deploy(app()).word(), "unchanged");
 

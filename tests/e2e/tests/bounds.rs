@@ -1,4 +1,4 @@
-//! What was approved is all that may happen, and a run that is refused has changed nothing (rule P34).
+//! What was approved is all that may happen, and a run that is refused has changed nothing (requirement P34).
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 

@@ -80,7 +80,8 @@ fn p33_new_code_goes_live_and_the_version_of_an_unchanged_function_moves() {
         );
     }
 
-    // The table is replaced. The function changes through a reference, so CDK gives the version no other logical id (rule P36).
+    // The table is replaced. The function changes through a reference, so CDK gives the version no other
+    // logical id (requirement P36).
     cdkdctl(&world, "deploy alias/6").shows("deployed");
     let table = world.aws.api().invoke(&output(&world, "Alias", "Live"), &json!({ "ask": "table" })).unwrap();
     assert_eq!(table, "alias-sales");

@@ -89,7 +89,7 @@ fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
 }
 
 /// Another tool writes a record, changes it and deletes it, and the index follows. What the function itself
-/// writes does not invoke it again (rule F4).
+/// writes does not invoke it again (requirement F4).
 #[test]
 fn f4_the_index_follows_the_records() {
     let aws = LocalAws::start(&Options::default()).unwrap();
@@ -126,7 +126,7 @@ fn f4_the_index_follows_the_records() {
     let again = api.invoke("cdkd-rebuild-index", &json!({ "all": true })).unwrap();
     assert_eq!(again["rebuilt"][0]["changed"], false);
 
-    // An index of a newer version is refused with an error, and never overwritten (rule E11).
+    // An index of a newer version is refused with an error, and never overwritten (requirement E11).
     let newer = br#"{"indexVersion":99,"region":"us-east-1","exports":{}}"#;
     api.put_object(bucket, INDEX, newer).unwrap();
     let refused = api.invoke("cdkd-rebuild-index", &json!({ "all": true })).unwrap_err();
@@ -157,7 +157,7 @@ fn references(aws: &LocalAws) -> Value {
 
 /// A batch has events twice, late and out of order, for records that are deleted or broken, and for what the
 /// function has written itself. Both documents end up right, and the answer names the one message that failed
-/// (rules F4, E21).
+/// (requirements F4, E21).
 #[test]
 fn f4_a_batch_ends_right_whatever_is_in_it() {
     let aws = LocalAws::start(&Options::default()).unwrap();
@@ -198,7 +198,7 @@ fn f4_a_batch_ends_right_whatever_is_in_it() {
     send(&all);
     assert_eq!([INDEX, REFERENCES].map(|key| api.object_etag(bucket, key).unwrap()), before);
 
-    // An index of a newer version is not overwritten, but the other document is still updated (rule E11).
+    // An index of a newer version is not overwritten, but the other document is still updated (requirement E11).
     api.put_object(bucket, INDEX, br#"{"indexVersion":99,"region":"us-east-1","exports":{}}"#).unwrap();
     api.delete_object(bucket, &place("B")).unwrap();
     assert_eq!(send(&keys(&["B"])), json!({"batchItemFailures": [{"itemIdentifier": "0"}]}));
@@ -254,7 +254,7 @@ fn waiting(aws: &LocalAws, queue: &str) -> u64 {
 
 /// Lambda refuses invocations while another one uses all of the function's concurrency. A refused message
 /// comes again when it is visible again, and all are handled. After five refusals it is a dead letter.
-/// Nothing is lost with it, because both documents can be made again from the records (rule F4).
+/// Nothing is lost with it, because both documents can be made again from the records (requirement F4).
 #[test]
 fn f4_throttling_loses_no_event() {
     const QUEUE: &str = "cdkd-index-events";

@@ -94,7 +94,7 @@ struct Scene {
 #[test]
 fn a_run_can_die_anywhere() {
     let world = world_with_time_limit(TIME_LIMIT);
-    // A run that takes over has to find the journal also if S3 misses new objects (rule L17).
+    // A run that takes over has to find the journal also if S3 misses new objects (requirement L17).
     world.change_settings(&json!({ "s3_settling": 86_400 }));
     let scene = Scene { world, rows: Mutex::default(), faults: Mutex::default() };
 

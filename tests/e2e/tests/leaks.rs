@@ -1,4 +1,4 @@
-//! cdkd never stores secrets, as `README.md` promises (rule S11).
+//! cdkd never stores secrets, as `README.md` promises (requirement S11).
 //!
 //! The test creates fifty random secrets. Some are short, some look like references, some contain each other,
 //! and AWS repeats some in its messages. The stacks that use them are deployed, changed, killed on the way,

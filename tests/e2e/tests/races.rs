@@ -1,5 +1,5 @@
 //! Runs of a consumer and of its producer at the same time. The fault proxy puts their requests in order
-//! (rules E22, E25, E26, E28).
+//! (requirements E22, E25, E26, E28).
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
@@ -165,7 +165,7 @@ fn e22_both_have_written_before_either_looks() {
 }
 
 /// Both runs have written their intent before either of them looks, so each sees that of the other. Both are
-/// refused and leave the records as they were, and the consumer succeeds when it is started again (rule E28).
+/// refused and leave the records as they were, and the consumer succeeds when it is started again (requirement E28).
 #[test]
 fn e28_where_both_are_refused_one_that_is_started_again_gets_through() {
     let world = world();

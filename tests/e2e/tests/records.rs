@@ -239,7 +239,7 @@ fn a_record_that_cannot_be_used_refuses_and_stays_as_it_is() {
         assert_eq!(world.cloud_control(mark), 0);
         world.check_put_down("Unusable");
     }
-    // This record would make every later scan for consumers fail (rule E21).
+    // This record would make every later scan for consumers fail (requirement E21).
     api.delete_object(world.aws.state_bucket(), "cdkd/Unusable/us-east-1/state.json").unwrap();
 }
 

@@ -96,7 +96,7 @@ fn the_sample_app_goes_through_a_deadly_embrace() {
     succeeded(&sample(&world, "cdk.out.changed", "Producer"));
     assert_eq!(world.indexed(exports[0]), None);
     assert_eq!(world.record("Producer")["outputs"].as_object().unwrap().len(), 1);
-    // A weak reader does not protect its producer (rule E13).
+    // A weak reader does not protect its producer (requirement E13).
     world.destroy("Producer");
     for stack in ["Consumer", "WeakReader"] {
         world.destroy(stack);
@@ -606,7 +606,7 @@ fn a_rolled_back_producer_exports_again_what_it_withdrew() {
     world.deploy(consumer("BackUser", &["back-x"]));
     world.destroy("BackUser");
 
-    // Without rollback, the export stays withdrawn until a deploy publishes it again (rule E26).
+    // Without rollback, the export stays withdrawn until a deploy publishes it again (requirement E26).
     fault();
     world.deploy_with(without(), json!({ "options": { "rollback": false } })).refused("ProvisioningFailed");
     assert!(world.record("Back")["withdrawing"]["back-x"].is_string());

@@ -121,7 +121,7 @@ fn s17_s21_a_secret_in_plain_text_is_refused_and_rests_nowhere() {
     );
     assert!(!cause.to_string().contains(secret));
     assert_eq!(world.find(secret), [""; 0]);
-    // Rule S21: a run that only publishes assets needs no parameters, and refuses this one all the same.
+    // Requirement S21: a run that only publishes assets needs no parameters, and refuses this one all the same.
     let input = json!({
         "parameters": { "Secretive": { "Password": secret } }, "options": { "publishOnly": true },
     });

@@ -41,7 +41,7 @@ fn ask(aws: &LocalAws, payload: &Value) -> Result<Value, (String, Value)> {
     }
 }
 
-/// The function tells who imports from a stack, fails if it cannot know, and draws all references (rules E21,
+/// The function tells who imports from a stack, fails if it cannot know, and draws all references (requirements E21,
 /// E35).
 #[test]
 fn e21_who_imports_is_told_or_refused_and_never_guessed() {

@@ -223,7 +223,7 @@ fn e34_a_name_in_two_regions_is_refused_naming_both() {
 #[test]
 fn e12_a_chain_goes_up_and_down_in_one_run() {
     let world = world();
-    // The run also gets the stacks from which `ChainC` imports (rule E13).
+    // The run also gets the stacks from which `ChainC` imports (requirement E13).
     let run = sample(&world, "references", "cdk.out", json!({ "stacks": ["ChainC"] }));
     succeeded(&run);
     assert_eq!(run.outcomes(), ["ChainA deployed", "ChainB deployed", "ChainC deployed"]);

@@ -86,7 +86,7 @@ fn large_assets_are_uploaded_once_and_published_from_their_parts() {
     }
     assert!(published(3) == noise(9 << 20, 3));
 
-    // A part that somebody has replaced is not published (rule U4).
+    // A part that somebody has replaced is not published (requirement U4).
     let uploads = world.aws.uploads_bucket();
     let mut zips = api.list_objects(uploads, "").unwrap();
     let parts: Vec<String> = zips.extract_if(.., |key| key.starts_with("assets/")).collect();

@@ -29,7 +29,7 @@ fn queue_tags(world: &World, url: &str) -> BTreeMap<String, String> {
     tags.iter().map(|(key, value)| (key.clone(), value.as_str().unwrap().to_owned())).collect()
 }
 
-/// Checks the tags of the stack (rule T12), and those by which cdkd finds a create whose answer was lost.
+/// Checks the tags of the stack (requirement T12), and those by which cdkd finds a create whose answer was lost.
 #[track_caller]
 fn check_tags(tags: &BTreeMap<String, String>, stack: &str, logical_id: &str) {
     for (key, value) in [

@@ -393,7 +393,7 @@ fn e22_in_no_order_of_their_requests_do_both_pass() {
                 (Err(error), Ok(_)) => {
                     taken += 1;
                     assert_eq!(error.code(), Code::ProducerBeingDestroyedError);
-                    // Rule E28: the record that the consumer had created is gone again.
+                    // Requirement E28: the record that the consumer had created is gone again.
                     assert_eq!(record(world, "C"), None);
                 }
                 (Err(_), Err(_)) => {

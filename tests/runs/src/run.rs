@@ -173,7 +173,8 @@ impl Run {
         self.outcomes.get(&stack).map_or("", String::as_str)
     }
 
-    /// Whether the result says that a failed create has left this resource, which cdkd may not delete without a proof (rule P2).
+    /// Whether the result says that a failed create has left this resource, which cdkd may not delete without
+    /// a proof (requirement P2).
     pub fn has_left_remnant(&self, id: &str) -> bool {
         let stacks = self.result["stacks"].as_array().into_iter().flatten();
         let lists = stacks.flat_map(|stack| [&stack["failed"], &stack["steps"]]);

@@ -532,7 +532,7 @@ impl Checker {
                     .iter()
                     .any(|name| key.contains(&format!("/{name}/")) || key.contains(&format!("/{name}~")))
         };
-        // The lock of a run that was stopped is free (rule L5), and stays if nobody wants its stack again.
+        // The lock of a run that was stopped is free (requirement L5), and stays if nobody wants its stack again.
         let is_free_lock = |key: &str, body: &[u8]| {
             key.ends_with("/lock.json") && account.executions.borrow().names_stopped(body)
         };

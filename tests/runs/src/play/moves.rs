@@ -1,5 +1,5 @@
 //! Plays the histories in which queues only move. No queue is ever deleted or created again, and each has exactly one owner
-//! wherever a run ends (rule P33).
+//! wherever a run ends (requirement P33).
 
 use super::{Player, dry_run};
 use crate::app::{Edit, STACKS, Setting};

@@ -526,7 +526,7 @@ fn turns_and_unchanged_stacks() {
     assert_eq!(run.outcome.error.as_deref(), Some("AccessDenied"));
 }
 
-/// Rule U4: each step gets the digests of all documents that the steps before have written.
+/// Requirement U4: each step gets the digests of all documents that the steps before have written.
 #[test]
 fn u4_digests_reach_every_later_step() {
     let machines = Machines::start().unwrap();
@@ -680,7 +680,7 @@ fn searches() {
     assert_eq!(run.outcome.output, Some(json!({"outcome": "clean"})));
     let slices = of_batches(&run).concat().matches("Examine, Examined?").count();
     assert_eq!(slices, 3, "two batches, of which one was not done at once");
-    // A batch that cannot be examined stops no other (rule S12).
+    // A batch that cannot be examined stops no other (requirement S12).
     let run = search(json!({"scrub examine": [failure("StateConflict")]}), &format!("{whole}, Searched"));
     assert_eq!(of_batches(&run), ["Examine, Batch not examined"; 2]);
     let refused = json!({"answer": null, "error": "PlaintextSecretsFound", "cause": "{}"});
@@ -702,7 +702,7 @@ fn searches() {
     assert_eq!(run.outcome.error.as_deref(), Some("DriftFound"));
 }
 
-/// Rules F1 and F2. The bounds leave room for the repeated calls of long runs.
+/// Requirements F1 and F2. The bounds leave room for the repeated calls of long runs.
 #[test]
 fn a_hundred_stacks() {
     let machines = Machines::start().unwrap();

@@ -127,8 +127,8 @@ fn ownership(cloud: &Cloud) -> Checked {
     Ok(())
 }
 
-/// Every export here names a resource, so it has another value only if that was replaced (rule E24). The importer loses nothing if
-/// the old resource is retained.
+/// Every export here names a resource, so it has another value only if that was replaced (requirement E24).
+/// The importer loses nothing if the old resource is retained.
 fn imports_stay(cloud: &Cloud, played: &Played) -> Checked {
     for (name, value) in &played.imported {
         let has_changed = played.outputs.get(name).is_some_and(|now| now != value);
