@@ -131,7 +131,7 @@ Parameters:
     AllowedValues: ["on", "off"]
     Description: >-
       Whether cdkd calls services directly for types whose handlers in Cloud Control wait for up to two minutes, such as
-      roles, queues and rules; off means that Cloud Control creates all that it supports
+      roles, queues and EventBridge rules; off means that Cloud Control creates all that it supports
   Macros:
     Type: CommaDelimitedList
     Default: ""
@@ -2064,7 +2064,7 @@ Resources:
       Principal: events.amazonaws.com
       SourceArn: !GetAtt SweepRule.Arn
 
-  # The rule above misses an execution if its event is lost or all tries to handle the event fail. This rule names no
+  # The EventBridge rule above misses an execution if its event is lost or all tries to handle the event fail. This rule names no
   # execution, so the function looks at all locks.
   SweepScheduleRule:
     Type: AWS::Events::Rule
@@ -2103,7 +2103,7 @@ Resources:
       Targets:
         - Id: save-state
           Arn: !GetAtt SaveStateFunction.Arn
-          # Only the ARN is passed on, as by the rule cdkd-sweep.
+          # Only the ARN is passed on, as by the EventBridge rule cdkd-sweep.
           InputTransformer:
             InputPathsMap:
               execution: $.detail.executionArn

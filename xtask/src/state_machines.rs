@@ -233,17 +233,17 @@ impl Shared {
                 }
                 "payload" | "distributed" | "given" | "steps of" => continue,
                 "choose" => {
-                    let mut rules = value.as_object().cloned().unwrap_or_default();
-                    state.extend(rules.shift_remove("else").map(|next| ("Default".to_owned(), next)));
-                    let rules = rules.into_iter().map(|(condition, then)| {
-                        let mut rule = fields([("Condition", evaluate(&condition.into())?)]);
+                    let mut clauses = value.as_object().cloned().unwrap_or_default();
+                    state.extend(clauses.shift_remove("else").map(|next| ("Default".to_owned(), next)));
+                    let clauses = clauses.into_iter().map(|(condition, then)| {
+                        let mut clause = fields([("Condition", evaluate(&condition.into())?)]);
                         match evaluate(&then)? {
-                            Value::Object(then) => rule.extend(then),
-                            next => rule.extend(fields([("Next", next)])),
+                            Value::Object(then) => clause.extend(then),
+                            next => clause.extend(fields([("Next", next)])),
                         }
-                        Ok(rule.into())
+                        Ok(clause.into())
                     });
-                    ("Choices", Value::Array(rules.collect::<Result<_, String>>()?))
+                    ("Choices", Value::Array(clauses.collect::<Result<_, String>>()?))
                 }
                 "steps" => ("ItemProcessor", self.processor(source, variables)?),
                 "on error" if source.contains_key("Catch") => continue,
@@ -429,14 +429,14 @@ fn lay_over(under: &mut Fields, over: Fields) {
     }
 }
 
-/// Adds the variables that a step assigns, also in its rules, but not in the steps of a Map.
+/// Adds the variables that a step assigns, also in its clauses, but not in the steps of a Map.
 fn add_assigned(fields: &Fields, names: &mut Names) {
     for (field, value) in fields.iter().filter(|(field, _)| *field != "steps") {
         match value {
             Value::Object(variables) if field == "Assign" => names.extend(variables.keys().cloned()),
             Value::Object(fields) => add_assigned(fields, names),
-            Value::Array(rules) => {
-                rules.iter().filter_map(Value::as_object).for_each(|rule| add_assigned(rule, names));
+            Value::Array(clauses) => {
+                clauses.iter().filter_map(Value::as_object).for_each(|clause| add_assigned(clause, names));
             }
             _ => {}
         }
@@ -446,8 +446,8 @@ fn add_assigned(fields: &Fields, names: &mut Names) {
 /// Returns the fields of a state that name the next one.
 fn targets(state: &mut Fields) -> impl Iterator<Item = &mut Value> {
     state.iter_mut().flat_map(|(field, value)| match (field.as_str(), value) {
-        ("Choices" | "Catch", Value::Array(rules)) => {
-            rules.iter_mut().filter_map(|rule| rule.get_mut("Next")).collect()
+        ("Choices" | "Catch", Value::Array(clauses)) => {
+            clauses.iter_mut().filter_map(|clause| clause.get_mut("Next")).collect()
         }
         ("Next" | "Default", value) => vec![value],
         _ => Vec::new(),

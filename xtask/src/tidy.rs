@@ -48,8 +48,8 @@ fn states(machine: &str) -> Vec<(String, Value)> {
 
 /// Returns the variables that a state assigns, also in its `Catch` and `Choices`.
 fn assigned(state: &Value) -> BTreeSet<&str> {
-    let rules = ["Catch", "Choices"].into_iter().filter_map(|field| state[field].as_array()).flatten();
-    rules
+    let clauses = ["Catch", "Choices"].into_iter().filter_map(|field| state[field].as_array()).flatten();
+    clauses
         .chain([state])
         .filter_map(|place| place["Assign"].as_object())
         .flat_map(|assigned| assigned.keys().map(String::as_str))

@@ -81,7 +81,7 @@ pub(crate) async fn stack(
     let of_run = config.deploy()?.stack(&key)?;
     stack.adopted.clone_from(&of_run.adopted);
     stack.existing.clone_from(&of_run.existing);
-    // The rules of a template may ask for resources of the account.
+    // The section `Rules` of a template may ask for resources of the account.
     stack.own_reads =
         invocation.lookups.evaluate(&key.region, &stack.stack.lookups, || stack.check()).await?;
     let new: Vec<&str> = stack.new_nested().collect();

@@ -7,8 +7,8 @@ use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use stateright::{Checker as _, Model, Property};
 
-use crate::rules::Rule;
 use crate::run::{Job, Run};
+use crate::safeguards::Safeguard;
 use crate::world::{Print, World};
 
 /// Runs that follow each other. Each begins when the one before has ended, whether that succeeded or not.
@@ -36,8 +36,8 @@ pub struct Scene {
     pub fine: bool,
     /// Whether another tool destroys the stack `P` at the same time.
     pub foreign: bool,
-    /// The rule that is switched off.
-    pub switched: Option<Rule>,
+    /// The safeguard that is switched off.
+    pub switched: Option<Safeguard>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -113,8 +113,8 @@ pub struct SearchResult {
 
 impl Scene {
     #[must_use]
-    pub fn without(mut self, rule: Rule) -> Self {
-        self.switched = Some(rule);
+    pub fn without(mut self, safeguard: Safeguard) -> Self {
+        self.switched = Some(safeguard);
         self
     }
 
@@ -316,7 +316,7 @@ impl Model for Scene {
                     // A request of the stopped invocation may arrive late, but before the first invocation of
                     // the next run has ended, which waits a second longer than the stopped one can last.
                     let now = state.world.now;
-                    let leased = self.switched != Some(Rule::Leased);
+                    let leased = self.switched != Some(Safeguard::Leased);
                     state.workers[at].orphan.take_if(|orphan| leased && orphan.is_over(now));
                 }
                 state.workers[at].run = run.end.is_none().then(|| Print::new(run));
@@ -325,7 +325,7 @@ impl Model for Scene {
                 let run = state.workers[at].orphan.clone()?;
                 // Lambda ends the invocation when its time is over, but a request that it has sent may arrive later.
                 let over = run.is_over(state.world.now)
-                    && !matches!(self.switched, Some(Rule::Waiting | Rule::Leased));
+                    && !matches!(self.switched, Some(Safeguard::Waiting | Safeguard::Leased));
                 let late = over && run.is_saving();
                 let mut run = (late || !over).then(|| (*run).clone());
                 match &mut run {

@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout, reason = "what was explored is told with `--nocapture`")]
 
-use cdkd_model::rules::Rule;
+use cdkd_model::safeguards::Safeguard;
 use cdkd_model::scenes;
 use cdkd_model::search::Scene;
 
@@ -43,39 +43,41 @@ fn with_an_answer_lost_of_any_write() {
     holds(scenes::of_two_stacks(), 0, 0, 1);
 }
 
-/// Returns the name of a scene that shows why a rule is needed.
-fn shown_by(rule: Rule) -> &'static str {
-    match rule {
-        Rule::Locked | Rule::Conditional | Rule::Rewritten => "contended",
-        Rule::OwnWrite | Rule::ImportsFirst | Rule::SecondLook | Rule::WithdrawnFirst | Rule::Scan => {
-            "destroyed"
-        }
-        Rule::ValueCompared => "replaced",
-        Rule::Union => "moving",
-        Rule::ClaimsFirst | Rule::OwnersLooked => "claimed",
-        Rule::ForeignLock => "foreign",
-        Rule::Waiting | Rule::Leased => "made anew",
-        Rule::JournalOnce | Rule::IntentFirst | Rule::SameToken => "alone",
-        Rule::CleanUpLast => "replaced in a run",
-        Rule::HeldWithdrawn => "held",
-        Rule::Superseded => "superseded",
-        Rule::Repeated => "followed",
-        Rule::RetiredKept => "retired",
+/// Returns the name of a scene that shows why a safeguard is needed.
+fn shown_by(safeguard: Safeguard) -> &'static str {
+    match safeguard {
+        Safeguard::Locked | Safeguard::Conditional | Safeguard::Rewritten => "contended",
+        Safeguard::OwnWrite
+        | Safeguard::ImportsFirst
+        | Safeguard::SecondLook
+        | Safeguard::WithdrawnFirst
+        | Safeguard::Scan => "destroyed",
+        Safeguard::ValueCompared => "replaced",
+        Safeguard::Union => "moving",
+        Safeguard::ClaimsFirst | Safeguard::OwnersLooked => "claimed",
+        Safeguard::ForeignLock => "foreign",
+        Safeguard::Waiting | Safeguard::Leased => "made anew",
+        Safeguard::JournalOnce | Safeguard::IntentFirst | Safeguard::SameToken => "alone",
+        Safeguard::CleanUpLast => "replaced in a run",
+        Safeguard::HeldWithdrawn => "held",
+        Safeguard::Superseded => "superseded",
+        Safeguard::Repeated => "followed",
+        Safeguard::RetiredKept => "retired",
     }
 }
 
 #[test]
-fn each_rule_switched_off_breaks_a_property() {
-    for rule in Rule::ALL {
+fn each_safeguard_switched_off_breaks_a_property() {
+    for safeguard in Safeguard::ALL {
         let mut scenes = scenes::all().into_iter().chain(scenes::of_two_stacks());
-        let scene = scenes.find(|scene| scene.name == shown_by(rule)).unwrap();
+        let scene = scenes.find(|scene| scene.name == shown_by(safeguard)).unwrap();
         let mut searches = [(0, 0), (1, 0), (0, 1)].into_iter().map(|how| (how, scene.clone()));
         let fault = searches.find_map(|((stops, losses), scene)| {
             let name = scene.name;
-            let found = Scene { stops, losses, ..scene }.without(rule).search();
+            let found = Scene { stops, losses, ..scene }.without(safeguard).search();
             found.fault.map(|(property, way)| format!("{name}: {property}, {} steps", way.len()))
         });
-        println!("{rule:?}: {fault:?}");
-        assert!(fault.is_some(), "{rule:?} is decoration");
+        println!("{safeguard:?}: {fault:?}");
+        assert!(fault.is_some(), "{safeguard:?} is decoration");
     }
 }

@@ -117,7 +117,7 @@ fn unexpected_unknown(id: &str) -> Error {
 /// Returns the properties that AWS sets: all read-only properties, identifiers and names.
 fn attributes(schema: &TypeSchema, id: &str) -> Map<String, Value> {
     let mut all = Value::Object(Map::new());
-    let name = schema.name.as_ref().map(|rule| PropertyPath::new([rule.property.as_str()]));
+    let name = schema.name.as_ref().map(|naming| PropertyPath::new([naming.property.as_str()]));
     let mut paths: Vec<&PropertyPath> =
         schema.read_only.iter().chain(&schema.primary_identifier).chain(&name).collect();
     // Schemas list an object and its fields. The fields come first, because a property is set only once.

@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// Removes parts of this object that a publisher has left when it died. They cost money, and asset
-    /// buckets have no rule that removes them. A failure is ignored, because it does not affect the new
+    /// buckets have no lifecycle rule that removes them. A failure is ignored, because it does not affect the new
     /// object.
     async fn sweep(&self, s3: &Client, bucket: &str, key: &str) {
         let listing = s3

@@ -46,7 +46,7 @@ pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
     let Some(first) = failures.first() else { return Ok(()) };
     let more = if failures.len() > 1 { format!(" (and {} more)", failures.len() - 1) } else { String::new() };
     Err(Error::new(Code::PolicyValidationFailed, format!("the policy validation has failed: {first}{more}"))
-        .hint("correct this in the app, or acknowledge the rule there, and synthesize again")
+        .hint("correct this in the app, or acknowledge the validation rule there, and synthesize again")
         .detail("violations", failures.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>()))
 }
 

@@ -6,7 +6,7 @@
 //! becomes the file to which it leads, and a folder has no entry.
 //!
 //! The code does not use the writer of `rawzip`, because that one writes the sizes after every file. Then
-//! nobody could know the size of the archive beforehand, which the rule for skipping assets needs, and
+//! nobody could know the size of the archive beforehand, which the check for skipping assets needs, and
 //! programs that read a zip as a stream refuse such files if they are not compressed. The format is described
 //! in PKWARE's APPNOTE; comments give the numbers of its sections.
 

@@ -171,12 +171,12 @@ impl Engine<'_> {
         }
         // CloudFormation names a resource itself, and replaces it if its template has another name later.
         let mut new_ids = target.new_ids.clone();
-        if let Some(rule) = &target.schema.name
+        if let Some(naming) = &target.schema.name
             && let Some(name) = name
             && !provider.is_opaque()
         {
             let (Name::New(text) | Name::Former(text)) = &name;
-            request.body[&rule.property] = json!(text);
+            request.body[&naming.property] = json!(text);
             if let Name::New(text) = name {
                 request.unused_name = Some(text.clone());
                 new_ids.push(text);

@@ -135,7 +135,7 @@ impl Creation {
         let path = PropertyPath::new([name]);
         let may_differ = schema::is_custom(&self.type_name)
             || schema.primary_identifier.contains(&path)
-            || schema.name.is_some_and(|rule| rule.property == name)
+            || schema.name.is_some_and(|naming| naming.property == name)
             || VOLATILE.iter().any(|word| name.contains(word));
         (!may_differ).then(|| Node::literal(value))
     }

@@ -83,7 +83,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
             && !facts.is_attachment
             && waiting.iter().all(|left| left.logical_id != step.logical_id);
         let (property, name) = match &schema.name {
-            Some(rule) => (rule.property.as_str(), json::scalar(&step.desired[&rule.property])?),
+            Some(naming) => (naming.property.as_str(), json::scalar(&step.desired[&naming.property])?),
             None => (schema.primary_identifier.last()?.top(), schema::identifier(&schema, &step.desired)?),
         };
         // A setting of an account or of another resource can always be read, and so is never known to be free.

@@ -272,7 +272,7 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
         deployed.extend(attempted.filter_map(|(_, value)| value.as_array()).flatten().cloned());
 
         if is_group && name == "SecurityGroupEgress" && deployed.is_empty() {
-            // Without rules in its template, a group lets everything out.
+            // Without traffic rules in its template, a group lets everything out.
             deployed.extend(services::rules_of_new_group());
         }
         let has_secret = live[&name] == MASK;

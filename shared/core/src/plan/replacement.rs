@@ -179,10 +179,10 @@ pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> V
     let kept = |path: &PropertyPath| {
         path.first(desired).is_some_and(|new| path.first(before).is_some_and(|old| same(old, new)))
     };
-    if let Some(rule) = &schema.name {
-        let name = PropertyPath::new([rule.property.clone()]);
+    if let Some(naming) = &schema.name {
+        let name = PropertyPath::new([naming.property.clone()]);
         if kept(&name) {
-            return vec![rule.property.clone()];
+            return vec![naming.property.clone()];
         }
     }
     if !schema.primary_identifier.is_empty() && schema.primary_identifier.iter().all(kept) {

@@ -88,7 +88,7 @@ pub(super) fn check_parts(type_name: &str, desired: &Value) -> Result<()> {
 /// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
 pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
-    let name = schema.name.as_ref().map(|rule| rule.property.as_str());
+    let name = schema.name.as_ref().map(|naming| naming.property.as_str());
     let identifiers = schema.primary_identifier.iter().map(schema::PropertyPath::top);
     let naming = name
         .into_iter()

@@ -51,7 +51,7 @@ pub struct ProviderCall<'a> {
     pub state: Option<&'a ResourceState>,
 }
 
-/// Returns the provider that is responsible. The first rule that applies decides.
+/// Returns the provider that is responsible. The first case that applies decides.
 pub fn choose(subject: Subject<'_>) -> ProviderKind {
     let (type_name, state) = match subject {
         Subject::Type(type_name) => (type_name, None),

@@ -51,7 +51,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         reserved_prefixes: &["sg-"],
         grant: Some(Grant::Rules),
         shared_lists: &["SecurityGroupEgress", "SecurityGroupIngress"],
-        // Without rules of its own, a group lets everything out, but nothing in.
+        // Without traffic rules of its own, a group lets everything out, but nothing in.
         empty_by_default: &["SecurityGroupIngress"],
         listed_resources: &[
             ListedResources {
@@ -73,7 +73,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::EC2::SecurityGroupIngress",
         grant: Some(Grant::Ingress),
-        // Early versions of the command line tool have not recorded the id of a rule.
+        // Early versions of the command line tool have not recorded the id of a security group rule.
         service_delete: Some(ServiceDelete::Rule),
         ..ORDINARY
     },

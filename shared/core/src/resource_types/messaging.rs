@@ -9,9 +9,9 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Events::Rule",
         name_scope: &["EventBusName"],
-        reference_of_identifier: Some(rule_reference),
-        identifier_of_reference: Some(rule_arn),
-        identifier_of_name: Some(rule_arn),
+        reference_of_identifier: Some(event_rule_reference),
+        identifier_of_reference: Some(event_rule_arn),
+        identifier_of_name: Some(event_rule_arn),
         only_stores_names: true,
         always_returned: Properties::All,
         tool_id: Some(ToolId::Whole(|arn| arn.starts_with("arn:").then(|| arn.to_owned()))),
@@ -120,7 +120,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
 
 /// Returns the reference of an EventBridge rule: `name` for `arn:…:rule/name`, and `bus|name` for
 /// `arn:…:rule/bus/name`. The name of a partner's bus contains slashes.
-fn rule_reference(arn: &str) -> Option<String> {
+fn event_rule_reference(arn: &str) -> Option<String> {
     let (_, path) = arn.split_once(":rule/")?;
     Some(match path.rsplit_once('/') {
         Some((bus, name)) => format!("{bus}|{name}"),
@@ -128,7 +128,7 @@ fn rule_reference(arn: &str) -> Option<String> {
     })
 }
 
-fn rule_arn(account: &Account, region: &Region, reference: &str) -> String {
+fn event_rule_arn(account: &Account, region: &Region, reference: &str) -> String {
     let path = reference.replace('|', "/");
     format!("arn:{}:events:{region}:{account}:rule/{path}", region.partition().name)
 }

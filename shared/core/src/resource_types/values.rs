@@ -50,9 +50,9 @@ pub enum Grant {
     Statement(fn(&Value) -> Value),
     /// It has the lists of rules of a security group.
     Rules,
-    /// It is a rule that lets traffic in.
+    /// It is a security group rule that lets traffic in.
     Ingress,
-    /// It is a rule that lets traffic out.
+    /// It is a security group rule that lets traffic out.
     Egress,
 }
 

@@ -167,7 +167,7 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
 
 impl TypeSchema {
     fn apply_facts(&mut self) {
-        name::apply_reviewed_rules(self);
+        name::apply_naming_facts(self);
         let facts = facts(&self.type_name);
         self.reference = facts.reference.map(str::to_owned).or(self.reference.take());
         let also = facts.also_create_only.iter();

@@ -59,12 +59,12 @@ pub fn physical_name(
     seed: &NameSeed<'_>,
     properties: &Value,
 ) -> Option<(String, String)> {
-    let rule = schema.name.as_ref()?;
+    let naming = schema.name.as_ref()?;
     let given = |property: &str| properties.get(property).is_some_and(|value| !value.is_null());
-    if given(&rule.property) || rule.unless.iter().any(|property| given(property)) {
+    if given(&naming.property) || naming.unless.iter().any(|property| given(property)) {
         return None;
     }
-    Some((rule.property.clone(), rule.compose(seed, properties)?))
+    Some((naming.property.clone(), naming.compose(seed, properties)?))
 }
 
 impl NameRule {
@@ -117,7 +117,7 @@ impl NameRule {
     /// characters are known.
     ///
     /// If the schema does not say which characters are allowed, cdkd sets no name, and AWS generates one. A
-    /// name that the service refuses would break a correct template. [`apply_reviewed_rules`] adds rules for
+    /// name that the service refuses would break a correct template. [`apply_naming_facts`] adds naming rules for
     /// some of these types.
     pub(super) fn from_schema(type_name: &str, schema: &Value) -> Option<Self> {
         let resource = type_name.rsplit("::").next()?.to_ascii_lowercase();
@@ -178,7 +178,7 @@ impl NameRule {
     }
 }
 
-/// Writes the rule for the table, such as `QueueName:80:A-`: the property, the length, `A` or `a` (only lower
+/// Writes the naming rule for the table, such as `QueueName:80:A-`: the property, the length, `A` or `a` (only lower
 /// case), and the separator.
 impl fmt::Display for NameRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -315,7 +315,7 @@ fn parse_quantifier(text: &str) -> Option<(Option<usize>, &str)> {
 }
 
 /// Applies the facts about a type to the rule for its name.
-pub(super) fn apply_reviewed_rules(schema: &mut TypeSchema) {
+pub(super) fn apply_naming_facts(schema: &mut TypeSchema) {
     let facts = facts(&schema.type_name);
     match facts.naming {
         Naming::BySchema => {}
@@ -325,10 +325,10 @@ pub(super) fn apply_reviewed_rules(schema: &mut TypeSchema) {
             schema.name = Some(NameRule::new(property.to_owned(), max_length, lower_case, Some('-')));
         }
     }
-    if let Some(rule) = &mut schema.name {
-        rule.suffix = facts.name_suffix;
-        rule.unless = facts.named_otherwise_by;
-        rule.reserved = facts.reserved_prefixes;
+    if let Some(naming) = &mut schema.name {
+        naming.suffix = facts.name_suffix;
+        naming.unless = facts.named_otherwise_by;
+        naming.reserved = facts.reserved_prefixes;
     }
 }
 

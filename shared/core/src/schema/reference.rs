@@ -202,7 +202,7 @@ pub fn names_of_attributes(schema: &TypeSchema) -> impl Iterator<Item = &str> {
         .chain(&schema.primary_identifier)
         .chain(schema.additional_identifiers.iter().flatten())
         .map(PropertyPath::top);
-    names.chain(schema.name.iter().map(|rule| rule.property.as_str()))
+    names.chain(schema.name.iter().map(|naming| naming.property.as_str()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Queues, topics, rules and state machines.
+//! Queues, topics, EventBridge rules and state machines.
 
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};

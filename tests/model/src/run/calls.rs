@@ -8,7 +8,7 @@ use cdkd_core::state::{Change, PendingDelete, ResourceState};
 use serde_json::{Value, json};
 
 use super::{Q, Run};
-use crate::rules::Rule;
+use crate::safeguards::Safeguard;
 use crate::world::{PARAMETER, QUEUE};
 
 impl Run {
@@ -63,12 +63,12 @@ impl Run {
         }
     }
 
-    pub(super) fn next_delete(&mut self, switched: Option<Rule>) -> Option<Request> {
+    pub(super) fn next_delete(&mut self, switched: Option<Safeguard>) -> Option<Request> {
         let template = self.template();
         let queue = template.queue_id();
         let parameter = template.parameter_id();
         let is_retired = self.part().planned.as_ref().is_some_and(|planned| !planned.plan.retired.is_empty());
-        let is_retired = is_retired && switched != Some(Rule::RetiredKept);
+        let is_retired = is_retired && switched != Some(Safeguard::RetiredKept);
         let record = self.record();
         let gone = |logical_id: &str, state: &ResourceState, then: Change| {
             (logical_id.to_owned(), state.physical_id().to_owned(), then)

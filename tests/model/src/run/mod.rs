@@ -34,7 +34,7 @@ use cdkd_core::state::{Record, tree};
 use cdkd_core::{Code, Error, Kind};
 
 use crate::machine::{Far, Output, Work};
-use crate::rules::Rule;
+use crate::safeguards::Safeguard;
 use crate::world::{Print, World};
 
 /// How long an invocation may take, in milliseconds.
@@ -416,7 +416,7 @@ impl Run {
     }
 
     /// Goes on to the next step, or to the next invocation after the last step.
-    fn go_on(&mut self, world: &mut World, switched: Option<Rule>) {
+    fn go_on(&mut self, world: &mut World, switched: Option<Safeguard>) {
         self.memory.work = None;
         self.step += 1;
         if self.step().is_some() {
@@ -432,7 +432,7 @@ impl Run {
             let begun = self.later.iter().take_while(|(_, group)| *group == Group::Begin).count();
             self.later.insert(begun, (at, Group::Recover));
         }
-        if group == Group::Publish && self.waits() && switched != Some(Rule::CleanUpLast) {
+        if group == Group::Publish && self.waits() && switched != Some(Safeguard::CleanUpLast) {
             // Other stacks of the run still use what the clean-up deletes.
             let own = self.later.iter().copied().filter(|(other, _)| *other == at).collect::<Vec<_>>();
             self.later.retain(|(other, _)| *other != at);
@@ -459,7 +459,7 @@ impl Run {
         self.again(world.now);
     }
 
-    fn start<M>(&mut self, machine: &M, world: &mut World, switched: Option<Rule>)
+    fn start<M>(&mut self, machine: &M, world: &mut World, switched: Option<Safeguard>)
     where
         M: cdkd_core::protocol::step::Machine + Clone + std::fmt::Debug + Send + Sync + 'static,
         M::Output: Into<Output>,
@@ -469,7 +469,7 @@ impl Run {
     }
 
     /// Takes over what a step of a machine has returned: the machine itself, or its result.
-    fn took(&mut self, far: Far, world: &mut World, switched: Option<Rule>) {
+    fn took(&mut self, far: Far, world: &mut World, switched: Option<Safeguard>) {
         match far {
             Far::Working(work) => self.memory.work = Some(work),
             Far::Ended(Err(error)) => {
@@ -496,7 +496,7 @@ impl Run {
         journal.entry(self.memory.next).or_insert_with(|| Print::new(vec![end]));
     }
 
-    fn came_to(&mut self, output: Output, world: &mut World, switched: Option<Rule>) {
+    fn came_to(&mut self, output: Output, world: &mut World, switched: Option<Safeguard>) {
         match (self.step(), output) {
             (Some(Step::Acquire), Output::Taken(taken)) => self.part_mut().over = taken.over,
             (Some(Step::TakeOver | Step::Enter), Output::Entered(entered)) => {
@@ -531,7 +531,7 @@ impl Run {
     }
 
     /// Begins a step: starts its machine, or changes the records in memory and goes on.
-    fn begin(&mut self, world: &mut World, switched: Option<Rule>) {
+    fn begin(&mut self, world: &mut World, switched: Option<Safeguard>) {
         match self.step() {
             Some(Step::Acquire) => {
                 self.start(&Acquire::new(self.key().clone(), self.holder()), world, switched);
@@ -567,7 +567,7 @@ impl Run {
             Some(Step::WithdrawHeld) => {
                 let held = self.held();
                 let is_withdrawn = self.part().clean_up == CleanUpState::Withdrawn;
-                if held.is_empty() || is_withdrawn || switched == Some(Rule::HeldWithdrawn) {
+                if held.is_empty() || is_withdrawn || switched == Some(Safeguard::HeldWithdrawn) {
                     return self.go_on(world, switched);
                 }
                 let intent = clean_up::withdrawal_of_held(self.key(), &held);
@@ -679,7 +679,7 @@ impl Run {
     }
 
     /// Carries out the next request but loses its response, so that it will be sent again.
-    pub fn lose(&mut self, world: &mut World, switched: Option<Rule>) {
+    pub fn lose(&mut self, world: &mut World, switched: Option<Safeguard>) {
         let mut sent = self.clone();
         self.memory.first = match self.effect().cloned() {
             Some(effect) => sent.carry_out(world, effect, switched),
@@ -702,7 +702,7 @@ impl Run {
     }
 
     /// Goes on until there is a next request.
-    pub fn go_to_request(&mut self, world: &mut World, switched: Option<Rule>) {
+    pub fn go_to_request(&mut self, world: &mut World, switched: Option<Safeguard>) {
         for _ in 0..32 {
             let idle = self.memory.work.is_none() && self.end.is_none();
             if !idle || self.asks_itself() {
@@ -713,7 +713,7 @@ impl Run {
     }
 
     /// Carries out one request, and goes on to the next.
-    pub fn act(&mut self, world: &mut World, switched: Option<Rule>) {
+    pub fn act(&mut self, world: &mut World, switched: Option<Safeguard>) {
         self.go_to_request(world, switched);
         if self.end.is_none() {
             self.request(world, switched);
@@ -721,14 +721,14 @@ impl Run {
         }
     }
 
-    fn request(&mut self, world: &mut World, switched: Option<Rule>) {
+    fn request(&mut self, world: &mut World, switched: Option<Safeguard>) {
         if let Some((append, entries)) = self.memory.append.take() {
             return self.append(append, entries, world, switched);
         }
         let Some(work) = self.memory.work.take() else { return self.store(world, switched) };
         let Some(effect) = work.next().cloned() else { return };
         if let Effect::Append(entries) = effect {
-            if switched == Some(Rule::IntentFirst) && matches!(entries.as_slice(), [Entry::Intent(_)]) {
+            if switched == Some(Safeguard::IntentFirst) && matches!(entries.as_slice(), [Entry::Intent(_)]) {
                 // The call is sent without an intent in the journal.
                 let far = work.respond(world.now, Reply::Done);
                 return self.took(far, world, switched);
@@ -750,7 +750,7 @@ impl Run {
         }
     }
 
-    fn append(&mut self, append: Work, entries: Vec<Entry>, world: &mut World, switched: Option<Rule>) {
+    fn append(&mut self, append: Work, entries: Vec<Entry>, world: &mut World, switched: Option<Safeguard>) {
         let Some(effect) = append.next().cloned() else { return };
         let Some(reply) = self.carry_out(world, effect, switched) else { return };
         match append.respond(world.now, reply) {
@@ -772,7 +772,7 @@ impl Run {
     }
 
     /// Carries out the next read or write of a step that has no machine.
-    fn store(&mut self, world: &mut World, switched: Option<Rule>) {
+    fn store(&mut self, world: &mut World, switched: Option<Safeguard>) {
         match self.step() {
             Some(Step::Prepare) => {
                 self.prepare(world);

@@ -36,7 +36,7 @@ use serde_json::{Map, Value, json};
 
 use super::calls::version;
 use super::{CleanUpState, Job, Run, Step as RunStep, Template, kept_template};
-use crate::rules::Rule;
+use crate::safeguards::Safeguard;
 use crate::world::{Print, QUEUE, World};
 
 /// The `AWS::StackId` of the nested stack.
@@ -101,7 +101,12 @@ impl Run {
     ///
     /// # Errors
     /// Returns `StateConflict` if the record in S3 is not the expected one.
-    pub(super) fn write(&mut self, world: &mut World, all: bool, switched: Option<Rule>) -> Result<bool> {
+    pub(super) fn write(
+        &mut self,
+        world: &mut World,
+        all: bool,
+        switched: Option<Safeguard>,
+    ) -> Result<bool> {
         let mut writes = match self.memory.writes.take() {
             Some(writes) => writes,
             None if self.memory.gone => self.records_mut().deletes(),
@@ -117,10 +122,10 @@ impl Run {
             let key = self.records().key_of(&path);
             let new = record.clone().map(Print::new);
             let there = world.records.get(&key);
-            let lost = std::mem::take(&mut self.memory.lost) && switched != Some(Rule::OwnWrite);
+            let lost = std::mem::take(&mut self.memory.lost) && switched != Some(Safeguard::OwnWrite);
             let own = lost && there == new.as_ref();
             let same = own || there == self.memory.stored.get(&path);
-            if !same && switched != Some(Rule::Conditional) {
+            if !same && switched != Some(Safeguard::Conditional) {
                 return Err(Error::new(Code::StateConflict, "the record changed"));
             }
             if let Some(new) = new {
@@ -145,7 +150,7 @@ impl Run {
         &mut self,
         world: &mut World,
         changes: Vec<Change>,
-        switched: Option<Rule>,
+        switched: Option<Safeguard>,
     ) -> Option<Result<()>> {
         if changes.is_empty() {
             return None;
@@ -174,7 +179,11 @@ impl Run {
 
     /// Puts the nested stack on record, before its own record says what it imports and before any of its
     /// resources is created.
-    pub(super) fn begin_nested(&mut self, world: &mut World, switched: Option<Rule>) -> Option<Result<()>> {
+    pub(super) fn begin_nested(
+        &mut self,
+        world: &mut World,
+        switched: Option<Safeguard>,
+    ) -> Option<Result<()>> {
         let planned = self.part().planned.clone()?;
         let begun = intent::begin_nested(&planned.plan, self.record());
         self.note(world, begun, switched)
@@ -184,7 +193,7 @@ impl Run {
     pub(super) fn take_back_nested(
         &mut self,
         world: &mut World,
-        switched: Option<Rule>,
+        switched: Option<Safeguard>,
     ) -> Option<Result<()>> {
         let found = contents(&self.memory.read);
         let left = intent::remove_empty_nested(self.record(), &found);
@@ -195,7 +204,7 @@ impl Run {
     pub(super) fn remove_empty_nested(
         &mut self,
         world: &mut World,
-        switched: Option<Rule>,
+        switched: Option<Safeguard>,
     ) -> Option<Result<()>> {
         let open = self.memory.now.open.clone();
         let left = abort::remove_empty_nested(self.record(), &open);
@@ -204,7 +213,11 @@ impl Run {
 
     /// Completes the resource state of the nested stack when its resources exist, and removes the resource state when
     /// they are gone.
-    pub(super) fn end_nested(&mut self, world: &mut World, switched: Option<Rule>) -> Option<Result<()>> {
+    pub(super) fn end_nested(
+        &mut self,
+        world: &mut World,
+        switched: Option<Safeguard>,
+    ) -> Option<Result<()>> {
         let wanted = self.template().path().to_owned();
         let record = self.record();
         let mut changes = Vec::new();
@@ -239,12 +252,12 @@ impl Run {
     }
 
     /// Plans the stack from the current records, unless the run has a plan already.
-    pub(super) fn plan(&mut self, world: &World, switched: Option<Rule>) -> Result<()> {
+    pub(super) fn plan(&mut self, world: &World, switched: Option<Safeguard>) -> Result<()> {
         if self.part().planned.is_some() {
             return Ok(());
         }
         if let Some(kept) = &self.part().repeats
-            && switched != Some(Rule::Repeated)
+            && switched != Some(Safeguard::Repeated)
             && kept_template(world, self.key()).as_ref() != Some(kept)
         {
             return Err(Error::new(Code::PlanOutdated, "another run has changed the stack"));
@@ -331,33 +344,33 @@ impl Run {
         Planned::new(plan, parts, &records.record)
     }
 
-    pub(super) fn write_intent(&mut self, switched: Option<Rule>) {
-        let off = |rule: Rule| switched == Some(rule);
+    pub(super) fn write_intent(&mut self, switched: Option<Safeguard>) {
+        let off = |safeguard: Safeguard| switched == Some(safeguard);
         if self.step() == Some(RunStep::WithdrawHeld) {
             let held = self.held();
             return withdraw_held(self.records_mut(), &held);
         }
         let Some(planned) = self.part().planned.clone() else {
-            if !off(Rule::WithdrawnFirst) {
+            if !off(Safeguard::WithdrawnFirst) {
                 intent::withdraw_all(self.records_mut());
             }
             return;
         };
         let mut written = (*planned).clone();
         for part in written.parts.values_mut() {
-            if off(Rule::ImportsFirst) {
+            if off(Safeguard::ImportsFirst) {
                 part.reads = cdkd_core::references::imports::Reads::default();
             }
-            if off(Rule::ClaimsFirst) {
+            if off(Safeguard::ClaimsFirst) {
                 part.difference.claims.clear();
             }
-            if off(Rule::WithdrawnFirst) {
+            if off(Safeguard::WithdrawnFirst) {
                 part.difference.withdrawn.clear();
             }
         }
         let records = self.records_mut();
         written.write_intent(records, "id");
-        if off(Rule::Union) {
+        if off(Safeguard::Union) {
             for (path, record) in records.own_mut() {
                 let wanted = record.resources().map(|(id, _)| id.to_owned()).collect();
                 if let Some(part) = written.parts.get(path) {
@@ -407,14 +420,14 @@ impl Run {
         Evaluation::new(stacks, record, |id| template.has(id))
     }
 
-    pub(super) fn publish(&mut self, switched: Option<Rule>) {
+    pub(super) fn publish(&mut self, switched: Option<Safeguard>) {
         let Some(planned) = self.part().planned.clone() else { return };
         let evaluation = self.evaluation(&planned);
         publish::publish(self.records_mut(), &planned.plan, &evaluation);
         self.forget(switched);
     }
 
-    pub(super) fn commit(&mut self, switched: Option<Rule>) {
+    pub(super) fn commit(&mut self, switched: Option<Safeguard>) {
         let cleaned = self.part().clean_up != CleanUpState::HeldBack;
         let planned = self.part().planned.clone();
         let planned = if self.part().job == Job::Destroy { None } else { planned };
@@ -427,9 +440,9 @@ impl Run {
         self.forget(switched);
     }
 
-    /// Forgets earlier values of exports, if the rule that keeps them is switched off.
-    fn forget(&mut self, switched: Option<Rule>) {
-        if switched == Some(Rule::Superseded) {
+    /// Forgets earlier values of exports, if the safeguard that keeps them is switched off.
+    fn forget(&mut self, switched: Option<Safeguard>) {
+        if switched == Some(Safeguard::Superseded) {
             for (_, record) in self.records_mut().own_mut() {
                 forget_superseded(record, &[]);
             }

@@ -1,4 +1,4 @@
-//! Carries out the requests of a run's machines. One of the rules may be switched off.
+//! Carries out the requests of a run's machines. One of the safeguards may be switched off.
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::Entry;
@@ -12,7 +12,7 @@ use cdkd_core::state::tree;
 use cdkd_core::{Code, Error};
 
 use super::{Run, Step};
-use crate::rules::Rule;
+use crate::safeguards::Safeguard;
 use crate::world::World;
 
 impl Run {
@@ -21,23 +21,25 @@ impl Run {
         &mut self,
         world: &mut World,
         effect: Effect,
-        switched: Option<Rule>,
+        switched: Option<Safeguard>,
     ) -> Option<Reply> {
-        let off = |rule: Rule| switched == Some(rule);
+        let off = |safeguard: Safeguard| switched == Some(safeguard);
         match &effect {
-            Effect::ReadLock(key) if off(Rule::ForeignLock) && *key != *self.key() => {
+            Effect::ReadLock(key) if off(Safeguard::ForeignLock) && *key != *self.key() => {
                 return Some(Reply::Lock(None));
             }
-            Effect::WriteJournal { number, .. } if off(Rule::JournalOnce) => {
+            Effect::WriteJournal { number, .. } if off(Safeguard::JournalOnce) => {
                 world.journals.entry(self.key().clone()).or_default().remove(number);
             }
-            Effect::Wait { .. } if off(Rule::Waiting) => return Some(Reply::Done),
-            Effect::AskExecution(_) if off(Rule::Locked) => return Some(Reply::Execution(Liveness::Ended)),
+            Effect::Wait { .. } if off(Safeguard::Waiting) => return Some(Reply::Done),
+            Effect::AskExecution(_) if off(Safeguard::Locked) => {
+                return Some(Reply::Execution(Liveness::Ended));
+            }
             _ => {}
         }
         let own = self.key().clone();
         if let Some(mut reply) = world.documents(&own, &effect) {
-            let lost = std::mem::take(&mut self.memory.lost) && !off(Rule::OwnWrite);
+            let lost = std::mem::take(&mut self.memory.lost) && !off(Safeguard::OwnWrite);
             if lost && matches!(reply, Reply::Written(None)) {
                 reply = Reply::Written(world.is_there(&own, &effect));
             }
@@ -61,7 +63,7 @@ impl Run {
                 Reply::Done
             }
             Effect::Rewrite => {
-                let all = switched != Some(Rule::Rewritten);
+                let all = switched != Some(Safeguard::Rewritten);
                 return written(self.write(world, all, switched), || Reply::Done);
             }
             Effect::Save { draft: Draft::Intent, .. } => {
@@ -86,16 +88,16 @@ impl Run {
                 return written(self.write(world, false, switched), || saved);
             }
             Effect::ReadRecord { key, unless } => Reply::Record(match world.records.get(&key) {
-                _ if off(Rule::SecondLook) => Seen::NotModified,
+                _ if off(Safeguard::SecondLook) => Seen::NotModified,
                 None => Seen::Gone,
-                Some(record) if off(Rule::ValueCompared) && !record.importable().is_empty() => {
+                Some(record) if off(Safeguard::ValueCompared) && !record.importable().is_empty() => {
                     Seen::NotModified
                 }
                 Some(record) if Some(record.etag()) == unless => Seen::NotModified,
                 Some(record) => Seen::Now(Box::new((**record).clone())),
             }),
             Effect::CheckOwners { own, names, dropped } => {
-                if off(Rule::OwnersLooked) {
+                if off(Safeguard::OwnersLooked) {
                     return Some(Reply::Done);
                 }
                 let extracts: Vec<_> =
@@ -104,7 +106,7 @@ impl Run {
                 conflicts(&own, &names, &dropped, records).map_or_else(Reply::Failed, |()| Reply::Done)
             }
             Effect::Scan { producer, exports } => {
-                let records = self.scan(world, off(Rule::Scan))?;
+                let records = self.scan(world, off(Safeguard::Scan))?;
                 let found = scan::consumers(
                     &producer,
                     exports.as_deref(),
@@ -113,7 +115,7 @@ impl Run {
                 found.map_or_else(Reply::Failed, Reply::Scanned)
             }
             Effect::FindDependents { producer, removed } => {
-                let records = self.scan(world, off(Rule::Scan))?;
+                let records = self.scan(world, off(Safeguard::Scan))?;
                 let found = dependents::find(
                     &producer,
                     &removed,
@@ -130,7 +132,7 @@ impl Run {
             Effect::Send(_) if self.template().refused => Reply::ProviderResult(Err(Box::new(refused()))),
             Effect::Send(intent) => {
                 let anew = format!("{}{}", self.invocations, intent.client_token);
-                let token = if off(Rule::SameToken) { &anew } else { &intent.client_token };
+                let token = if off(Safeguard::SameToken) { &anew } else { &intent.client_token };
                 let (path, logical_id) = tree::parts(&intent.logical_id);
                 let stack = &tree::key_of(&own, path);
                 let made = world.call(

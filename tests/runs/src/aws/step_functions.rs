@@ -163,8 +163,8 @@ fn caught(error: &str, cause: String) -> CaughtError {
     CaughtError { error: error.to_owned(), cause }
 }
 
-fn matches(rule: &Value, error: &CaughtError) -> bool {
-    rule["ErrorEquals"]
+fn matches(clause: &Value, error: &CaughtError) -> bool {
+    clause["ErrorEquals"]
         .as_array()
         .into_iter()
         .flatten()
@@ -239,21 +239,22 @@ impl<'a> Scope<'a> {
             for _ in 0..MOST_STATES {
                 let state = &machine["States"][name];
                 let passed = match self.work(state, &input).await {
-                    Ok((rule, result)) => {
-                        self.leave(rule, &input, ("result", result)).map(|output| (rule, output))
+                    Ok((clause, result)) => {
+                        self.leave(clause, &input, ("result", result)).map(|output| (clause, output))
                     }
                     Err(error) => Err(error),
                 };
-                let (rule, output) = match passed {
+                let (clause, output) = match passed {
                     Ok(passed) => passed,
                     Err(error) => {
-                        let Some(rule) = items(&state["Catch"]).find(|rule| matches(rule, &error)) else {
+                        let Some(clause) = items(&state["Catch"]).find(|clause| matches(clause, &error))
+                        else {
                             return Err(error);
                         };
-                        (rule, self.leave(rule, &input, ("errorOutput", json!(error).into()))?)
+                        (clause, self.leave(clause, &input, ("errorOutput", json!(error).into()))?)
                     }
                 };
-                let Some(next) = rule["Next"].as_str().or(rule["Default"].as_str()) else {
+                let Some(next) = clause["Next"].as_str().or(clause["Default"].as_str()) else {
                     return Ok(output);
                 };
                 name = next;
@@ -263,19 +264,19 @@ impl<'a> Scope<'a> {
         })
     }
 
-    /// Assigns the variables of a state or of a rule, and returns its output. Both see the values from before.
-    fn leave(&mut self, rule: &'static Value, input: &JValue, result: (&str, JValue)) -> Outcome {
+    /// Assigns the variables of a state or of a clause, and returns its output. Both see the values from before.
+    fn leave(&mut self, clause: &'static Value, input: &JValue, result: (&str, JValue)) -> Outcome {
         let default = result.1.clone();
         let states = self.states(input, ("State", JValue::Null), result);
-        let output = rule.get("Output").map_or(Ok(default), |output| self.evaluate(output, &states))?;
-        let assigned = rule["Assign"].as_object().into_iter().flatten();
+        let output = clause.get("Output").map_or(Ok(default), |output| self.evaluate(output, &states))?;
+        let assigned = clause["Assign"].as_object().into_iter().flatten();
         let assigned = assigned.map(|(name, value)| Ok((name.as_str(), self.evaluate(value, &states)?)));
         let assigned: Vec<_> = assigned.collect::<Outcome<_>>()?;
         self.variables.extend(assigned);
         Ok(output)
     }
 
-    /// Does the work of a state. Returns its result, with the state itself or with the rule that it has chosen.
+    /// Does the work of a state. Returns its result, with the state itself or with the clause that it has chosen.
     async fn work(&self, state: &'static Value, input: &JValue) -> Outcome<(&'static Value, JValue)> {
         let states = self.states(input, ("State", JValue::Null), ("result", JValue::Null));
         let field = |name: &str| self.evaluate(&state[name], &states).map(|value| plain(&value));
@@ -290,9 +291,9 @@ impl<'a> Scope<'a> {
                 ));
             }
             "Choice" => {
-                for rule in items(&state["Choices"]) {
-                    if self.evaluate(&rule["Condition"], &states)?.as_bool() == Some(true) {
-                        return Ok((rule, input.clone()));
+                for clause in items(&state["Choices"]) {
+                    if self.evaluate(&clause["Condition"], &states)?.as_bool() == Some(true) {
+                        return Ok((clause, input.clone()));
                     }
                 }
                 state.get("Default").ok_or_else(|| caught("States.NoChoiceMatched", String::new()))?;
@@ -350,19 +351,19 @@ impl<'a> Scope<'a> {
                 Ok(Err(error)) => error,
                 Err(_) => caught("States.Timeout", String::new()),
             };
-            let Some((number, rule)) =
+            let Some((number, clause)) =
                 items(&state["Retry"]).enumerate().find(|(_, retrier)| matches(retrier, &error))
             else {
                 return Err(error);
             };
             let count = attempts.entry(number).or_default();
-            let field = |name: &str| rule[name].as_f64();
+            let field = |name: &str| clause[name].as_f64();
             if f64::from(*count) >= field("MaxAttempts").unwrap_or(3.0) {
                 return Err(error);
             }
             let pause =
                 field("IntervalSeconds").unwrap_or(1.0) * field("BackoffRate").unwrap_or(2.0).powi(*count);
-            let jitter = if rule["JitterStrategy"] == "FULL" { fastrand::f64() } else { 1.0 };
+            let jitter = if clause["JitterStrategy"] == "FULL" { fastrand::f64() } else { 1.0 };
             *count += 1;
             runtime::sleep(Duration::from_secs_f64(
                 pause.min(field("MaxDelaySeconds").unwrap_or(pause)) * jitter,

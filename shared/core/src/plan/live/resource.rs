@@ -97,7 +97,8 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
     let identifier = identifier.ok_or("its identifier is not known")?;
-    // CDK gives most permissions and rules through other resources, so the lists of an identity or a group are often not set.
+    // CDK gives most permissions and traffic rules through other resources, so the lists of an identity or a
+    // group are often not set.
     if let Some(properties) = properties.as_object_mut() {
         for list in facts(type_name).empty_by_default {
             properties.entry(*list).or_insert(Value::Array(Vec::new()));

@@ -29,8 +29,8 @@ pub fn plain(properties: &Value) -> Value {
 
 pub fn is_as(type_name: &str, object: &Object, wanted: &Value) -> bool {
     let mut wanted = plain(wanted);
-    if let Some(rule) = schema_of(type_name).name.filter(|rule| wanted.get(&rule.property).is_none()) {
-        wanted[&rule.property] = object.properties[&rule.property].clone();
+    if let Some(naming) = schema_of(type_name).name.filter(|naming| wanted.get(&naming.property).is_none()) {
+        wanted[&naming.property] = object.properties[&naming.property].clone();
     }
     plain(&object.properties) == wanted
 }

@@ -118,8 +118,9 @@ impl Move {
     }
 }
 
-/// Whether a resource without data gets other properties that may need a new one, as a rule does on another event bus. The old one has
-/// to be deleted in its own stack, before what it is built on there. For a resource with data, the update is worth a try.
+/// Whether a resource without data gets other properties that may need a new one, as an EventBridge rule does
+/// on another event bus. The old one has to be deleted in its own stack, before what it is built on there.
+/// For a resource with data, the update is worth a try.
 fn is_bound_to_its_place(state: &ResourceState, desired: &serde_json::Value) -> bool {
     let type_name = state.resource_type();
     !holds_data(type_name)

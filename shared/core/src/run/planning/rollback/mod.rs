@@ -1,4 +1,4 @@
-//! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/history.md` has the rules.
+//! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/history.md` has the details.
 //!
 //! 1. [`target`] finds the run that the input means.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.

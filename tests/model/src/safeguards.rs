@@ -1,8 +1,8 @@
-//! The rules on which the protocol rests. A search can switch off one of them.
+//! The safeguards on which the protocol rests. A search can switch off one of them.
 
-/// A rule of the protocol.
+/// A safeguard of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Rule {
+pub enum Safeguard {
     /// A run respects the lock of an execution that is still running (L12).
     Locked,
     /// A refused conditional write counts as done if the object is already as it should be (L1).
@@ -52,7 +52,7 @@ pub enum Rule {
     RetiredKept,
 }
 
-impl Rule {
+impl Safeguard {
     pub const ALL: [Self; 23] = [
         Self::Locked,
         Self::OwnWrite,
