@@ -21,12 +21,12 @@ mod picture;
 mod recordings;
 #[cfg(test)]
 mod reference;
-mod release;
 mod schemas;
 mod state_machines;
 mod synth;
 #[cfg(test)]
 mod tidy;
+mod try_install;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Work on cdkd")]
@@ -47,7 +47,8 @@ enum Command {
     Recordings(recordings::Arguments),
     /// Installs cdkd on an emulator from the archive of a published version, from its npm packages and with
     /// `cargo install --git`, and deploys an app
-    TryRelease,
+    #[command(alias = "try-release")]
+    TryInstall,
     /// Deploys and destroys applications on an emulator, and shows which came through
     Apps(apps::Arguments),
     /// Runs every test and every check of the files beside the code
@@ -87,7 +88,7 @@ fn main() -> ExitCode {
         Command::Corpus(arguments) => corpus::run(&arguments),
         Command::Permissions(arguments) => permissions::run(&arguments),
         Command::Recordings(arguments) => recordings::run(&arguments),
-        Command::TryRelease => release::run(),
+        Command::TryInstall => try_install::run(),
         Command::Apps(arguments) => apps::run(&arguments),
         Command::Test { options } => cdkd_build::test_command::run(&options),
         Command::Local(arguments) => local::run(&arguments),

@@ -22,7 +22,7 @@ Arguments:
   [NAME]  Runs only the tests, in Rust or Python, whose names contain this text
 
 Options:
-      --rules  Runs only the tests of `shared/core`, which need no emulator, like `cargo rules`
+      --core   Runs only the tests of `shared/core`, which need no emulator, like `cargo core`
   -h, --help   Print help";
 
 /// The environment variable that tells test programs how many tests to run at a time.
@@ -37,7 +37,7 @@ const COMPUTING: u8 = 5;
 #[derive(Default)]
 struct Arguments {
     help: bool,
-    rules: bool,
+    core: bool,
     name: Option<String>,
 }
 
@@ -47,7 +47,7 @@ impl Arguments {
         let mut parser = lexopt::Parser::from_args(options);
         while let Some(option) = parser.next()? {
             match option {
-                Long("rules") => arguments.rules = true,
+                Long("core" | "rules") => arguments.core = true,
                 Long("help") | Short('h') => arguments.help = true,
                 Value(name) if arguments.name.is_none() => arguments.name = Some(name.string()?),
                 _ => return Err(option.unexpected()),
@@ -65,8 +65,8 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
         println!("{HELP}");
         return Ok(());
     }
-    if arguments.rules {
-        return report(&run_rules(name)?, name);
+    if arguments.core {
+        return report(&run_core_tests(name)?, name);
     }
     // Tests that wait run beside work that computes.
     let outcomes = thread::scope(|scope| {
@@ -90,7 +90,7 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
         others.push(examples);
         let beside = [
             scope.spawn(move || Ok(others.into_iter().map(Check::run_quietly).collect())),
-            scope.spawn(move || run_rules(name)),
+            scope.spawn(move || run_core_tests(name)),
             scope.spawn(move || run_searches(searches, name)),
             python,
         ];
@@ -126,8 +126,8 @@ fn build_programs(optimized: bool) -> Result<PathBuf, String> {
 }
 
 /// Builds and runs the tests of the core. They take less time than their optimization would.
-fn run_rules(name: Option<&str>) -> Result<Vec<Outcome>, String> {
-    let programs = workspace::executables(workspace::cargo().args(["rules", "--no-run"]))?;
+fn run_core_tests(name: Option<&str>) -> Result<Vec<Outcome>, String> {
+    let programs = workspace::executables(workspace::cargo().args(["core", "--no-run"]))?;
     Ok(programs.iter().map(|program| check_of(program, name, COMPUTING).run_quietly()).collect())
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a published version.
+//! `cargo xtask try-install` uses cdkd as people get it: outside of the checkout, and with the programs of a published version.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ pub fn run() -> Result<(), String> {
 
 /// Returns where copies of the source are built. Their programs know the path of the copy, so they must not replace those of the checkout.
 fn foreign_target() -> PathBuf {
-    workspace::target().join("try-release")
+    workspace::target().join("try-install")
 }
 
 fn path_with_node() -> Result<OsString, String> {
