@@ -3,6 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use petgraph::adj::UnweightedList;
+use petgraph::algo::tred::dag_transitive_reduction_closure;
+use petgraph::graph::{DiGraph, NodeIndex};
+use petgraph::visit::{EdgeRef as _, IntoEdgeReferences as _, Topo, Walker as _};
+
 use crate::schedule::reachable;
 
 /// The dependencies of each node. A dependency that is not a node of the graph itself counts as one without
@@ -85,27 +90,17 @@ fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> De
 /// Sorts the nodes so that each comes after its dependencies. The error is a circle, as in
 /// [`sort_into_levels`].
 fn topological_order(dependencies: &Dependencies) -> Result<Vec<usize>, Vec<usize>> {
-    let mut waiting = dependencies.clone();
-    let mut consumers: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    for (&node, dependencies) in dependencies {
-        for &dependency in dependencies {
-            consumers.entry(dependency).or_default().push(node);
-        }
+    let mut graph = DiGraph::<usize, ()>::new();
+    let indices: BTreeMap<usize, NodeIndex> =
+        dependencies.keys().map(|&node| (node, graph.add_node(node))).collect();
+    for (node, direct) in dependencies {
+        graph.extend_with_edges(direct.iter().map(|dependency| (indices[dependency], indices[node])));
     }
-    let mut ready: BTreeSet<usize> =
-        waiting.iter().filter(|(_, dependencies)| dependencies.is_empty()).map(|(node, _)| *node).collect();
-    let mut order = Vec::with_capacity(dependencies.len());
-    while let Some(node) = ready.pop_first() {
-        waiting.remove(&node);
-        order.push(node);
-        for consumer in consumers.remove(&node).unwrap_or_default() {
-            if let Some(dependencies) = waiting.get_mut(&consumer) {
-                dependencies.remove(&node);
-                if dependencies.is_empty() {
-                    ready.insert(consumer);
-                }
-            }
-        }
+    // `Topo` leaves out the nodes of a circle, and all that depend on them.
+    let order: Vec<usize> = Topo::new(&graph).iter(&graph).map(|index| graph[index]).collect();
+    let mut waiting = dependencies.clone();
+    for node in &order {
+        waiting.remove(node);
     }
     if waiting.is_empty() { Ok(order) } else { Err(find_circle(&waiting)) }
 }
@@ -120,7 +115,7 @@ fn find_circle(waiting: &Dependencies) -> Vec<usize> {
             return path.split_off(start);
         }
         positions.insert(last, path.len() - 1);
-        let Some(&next) = waiting.get(&last).and_then(BTreeSet::first) else { break };
+        let Some(&next) = waiting[&last].iter().find(|node| waiting.contains_key(node)) else { break };
         path.push(next);
     }
     path
@@ -128,33 +123,19 @@ fn find_circle(waiting: &Dependencies) -> Vec<usize> {
 
 /// Removes the dependencies that follow from others. `sorted` contains all nodes after their dependencies.
 fn without_implied(dependencies: &Dependencies, sorted: &[usize]) -> Dependencies {
-    // For each node, a set of bits says on which nodes it depends, directly or through others. The position
-    // in `sorted` is the number of the bit.
-    let positions: BTreeMap<usize, usize> =
-        sorted.iter().enumerate().map(|(position, node)| (*node, position)).collect();
-    let mut reachable: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
-    let mut reduced = Dependencies::new();
-    for &node in sorted {
-        let direct = dependencies.get(&node).cloned().unwrap_or_default();
-        let mut indirect = vec![0; sorted.len().div_ceil(64)];
-        for bits in direct.iter().filter_map(|dependency| reachable.get(dependency)) {
-            for (word, bits) in indirect.iter_mut().zip(bits) {
-                *word |= bits;
-            }
+    // The reduction needs the nodes, and the edges of each node, in topological order. So the index of a node
+    // is its position in `sorted`, and edges lead from a dependency to its consumers.
+    let mut graph = UnweightedList::<usize>::new();
+    let positions: BTreeMap<usize, usize> = sorted.iter().map(|&node| (node, graph.add_node())).collect();
+    for node in sorted {
+        for dependency in &dependencies[node] {
+            graph.add_edge(positions[dependency], positions[node], ());
         }
-        let bit = |dependency: &usize| {
-            positions.get(dependency).map(|position| (position / 64, 1_u64 << (position % 64)))
-        };
-        let is_implied = |dependency: &usize| {
-            bit(dependency).is_some_and(|(word, bit)| indirect.get(word).is_some_and(|bits| bits & bit != 0))
-        };
-        reduced.insert(node, direct.iter().filter(|dependency| !is_implied(dependency)).copied().collect());
-        for (word, bit) in direct.iter().filter_map(bit) {
-            if let Some(bits) = indirect.get_mut(word) {
-                *bits |= bit;
-            }
-        }
-        reachable.insert(node, indirect);
+    }
+    let (reduction, _closure) = dag_transitive_reduction_closure(&graph);
+    let mut reduced: Dependencies = sorted.iter().map(|&node| (node, BTreeSet::new())).collect();
+    for edge in reduction.edge_references() {
+        reduced.entry(sorted[edge.target()]).or_default().insert(sorted[edge.source()]);
     }
     reduced
 }

@@ -22,8 +22,8 @@ pub fn dependencies_first(needs: &IndexMap<String, Vec<String>>) -> Result<Vec<S
             waiting[position] += 1;
         }
     }
-    // Repeated passes would take quadratic time. A sorted queue of positions keeps the order and is much
-    // faster.
+    // Taking the lowest ready position keeps the given order wherever the needs allow it. The sorts of
+    // `petgraph` do not promise that.
     let mut ready: BTreeSet<usize> = (0..needs.len()).filter(|position| waiting[*position] == 0).collect();
     let mut order: Vec<String> = Vec::with_capacity(needs.len());
     while let Some(position) = ready.pop_first() {
