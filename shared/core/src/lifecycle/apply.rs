@@ -56,6 +56,8 @@ impl Deploy<'_> {
     pub async fn apply(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
         let logical_id = step.logical_id.as_str();
+        // The error is kept for now. A denied replacement may be allowed below, and a failed undo may be only
+        // a warning.
         let failed = match engine.recover_calls(logical_id, true).await {
             Ok(End::Later) => return Ok(StepEnd::Later),
             end => end.err(),
@@ -87,6 +89,8 @@ impl Deploy<'_> {
         if starts_instances && is_changed && target.has_new_permissions {
             engine.wait_for_permissions().await;
         }
+        // Two logical ids can stand for one physical resource. Locking the present and the wanted identities
+        // keeps their steps from running at the same time.
         let mut wanted = identity::described(target.type_name(), &target.desired);
         wanted.extend(
             engine.resource(logical_id).iter().flat_map(|state| identity::embedded(state, &target.desired)),
@@ -137,6 +141,7 @@ impl Deploy<'_> {
         if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
             return Ok(end);
         }
+        // The comparison keeps a repeated invocation from replacing the new resource once more.
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&state)) {
             return self.replace(step, target, &state).await;
         }
@@ -158,6 +163,7 @@ impl Deploy<'_> {
         let provider = engine.host.provider(engine.updater(target, state, &target.patch(state)));
         if target.may_be_imported && engine.ask(|| provider.replaces_in_place(state, &target.desired)).await?
         {
+            // The recursion ends, because `replaceable` clears `may_be_imported`.
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, state)).await;
         }
         let error = match engine.update(target, state).await {
@@ -175,6 +181,7 @@ impl Deploy<'_> {
         if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(state, target) {
             return self.fail_update(target, state, error).await;
         }
+        // If a fixed name prevents the replacement, the refusal of the update is the error to report.
         plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
         // An earlier try of the update may have changed something.
         self.replace(step, target, engine.resource(target.logical_id).as_ref().unwrap_or(state)).await
@@ -364,7 +371,7 @@ impl Deploy<'_> {
         }
     }
 
-    /// Reads the attributes for which an evaluation has asked in vain. Returns whether it may succeed now.
+    /// Reads the attributes whose absence has made an evaluation fail. Returns whether it may succeed now.
     async fn read_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
         let unread = plan::unread_attributes(&engine.record(), error);
@@ -381,6 +388,7 @@ impl Deploy<'_> {
             {
                 found.insert(top.to_owned(), value.clone());
             }
+            // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
             found.extend(state.attributes());
             has_found |=

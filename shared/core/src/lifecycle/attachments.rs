@@ -55,8 +55,8 @@ fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted:
 }
 
 impl Engine<'_> {
-    /// Returns the attachment that a resource is, unless it is a resource like any other because only this resource
-    /// state stands for it.
+    /// Returns the attachment that a resource stands for, if other resource states share it or this one is
+    /// incomplete. Otherwise it is written like any other resource.
     pub(super) fn shared(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
         if !facts(target.type_name()).is_attachment {
             return None;
@@ -66,8 +66,8 @@ impl Engine<'_> {
         (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
     }
 
-    /// Makes a resource state the last that has written some attachments. A rollback gives it the rank that
-    /// it had.
+    /// Gives a resource state a higher rank than all others that share these attachments, so that its
+    /// properties count. A rollback keeps the rank that it had.
     fn outrank<'t>(
         &self,
         target: &Target<'_>,
@@ -107,6 +107,8 @@ impl Engine<'_> {
                     attributes_of_identifier(&target.schema, &identifier).unwrap_or_default(),
                 );
             }
+            // A write that fails may have taken effect, so the state goes on record then too, marked as
+            // incomplete.
             let mut unsure = after.clone();
             unsure.set_incomplete(true);
             let request = Request {
@@ -207,6 +209,7 @@ impl Engine<'_> {
                 working.remove_part(&part.identifier, &part.type_name);
                 finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
             }
+            // These changes have gone on record with the first call, and must not be made again.
             later.clear();
             own.state = working.clone();
         }
@@ -321,6 +324,7 @@ impl Engine<'_> {
         let wanted = identity::embedded(state, &sent.desired);
         for item in &wanted {
             if identities.insert(item.identity.clone()) && self.other_users(&item.identity, &own).is_empty() {
+                // Only the error matters here. It keeps the update from overwriting an item of somebody else.
                 self.is_vacant(sent.logical_id, item, ProviderKind::Service, state).await?;
             }
         }

@@ -135,6 +135,7 @@ impl Engine<'_> {
                 break;
             }
             identities.extend(touched.into_iter().flatten());
+            // The next round locks the larger set. It would wait for itself if these locks were still held.
             locked.clear();
         }
         let concerns =
@@ -204,7 +205,8 @@ impl Engine<'_> {
             let mut replies = Vec::new();
             for effect in effects {
                 let reply = self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed);
-                // The tasks of a service are gone once what the call has left is deleted.
+                // The diagnosis is made at once, because the tasks of an ECS service are gone when the failed
+                // service is deleted.
                 if let (Reply::ProviderResult(Ok(progress)), Some(open)) =
                     (&reply, running.journal.open.first())
                     && matches!(progress.status, Status::Failed { .. })

@@ -25,7 +25,8 @@ use crate::state::{Change, DeletionPolicy, Origin, ResourceState};
 pub(super) enum Name {
     /// No resource has ever had it.
     New(String),
-    /// That of a resource which is gone, so that all who know it find the new one.
+    /// The name of a resource that is gone. It is used again, so that references by name reach the new
+    /// resource.
     Former(String),
 }
 
@@ -76,6 +77,7 @@ impl Deploy<'_> {
         };
         let recorded =
             engine.resources_of(target.logical_id).into_iter().filter(counts).map(|recorded| recorded.state);
+        // The plan counts too, because an old resource that was deleted first is no longer on record.
         let generation = recorded.chain(planned).map(|state| state.generation() + 1).max().unwrap_or(0);
         let (path, logical_id) = parts(target.logical_id);
         let stack = self.tree.stack(path)?;
@@ -196,6 +198,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let provider = self.provider_for(&request, None);
         let wanted = Described::of(&request.type_name, request.placeholders.stored(&request.body));
+        // The remnant of a failed create may have the name that this create needs, so it is deleted first.
         for left in self
             .waiting()
             .iter()
@@ -217,6 +220,8 @@ impl Engine<'_> {
             && let Some(wanted) = wanted
         {
             let name = wanted.identity.name.to_lowercase();
+            // A name that contains an id from this run cannot have existed before, which saves the existence
+            // check.
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
             if is_new || self.is_vacant(&request.logical_id, &wanted, provider, state).await? {
                 request.unused_name = Some(wanted.identifier.clone().unwrap_or_default());
@@ -279,7 +284,7 @@ impl Engine<'_> {
         } else if provider.refuses_duplicates()
             && let Some(identifier) = identifier
         {
-            // Cloud Control refuses to create what exists, so the create may be tried without a response.
+            // Cloud Control refuses to create what exists, so the create is safe even if this read fails.
             let Ok(found) = self.read(state, type_name, identifier).await else { return Ok(false) };
             found.is_some()
         } else {

@@ -40,7 +40,10 @@ impl Engine<'_> {
         let Some(_locked) = self.take(&concerned(id, state)).await? else {
             return Ok(StepEnd::Later);
         };
+        // An earlier invocation, or a call that was just recovered, may have taken the resource off the
+        // record.
         let Some(recorded) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+        // A resource that has left for another stack is listed as a pending delete, but must not be deleted.
         if let Some(to) = recorded.state.destination()
             && recorded.is_pending
         {
@@ -85,7 +88,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Deletes a remnant. One without a proof stays on record as retained, so that a result names it even if this invocation dies.
+    /// Deletes what a failed create has left. Without proof that this stack has created it, it stays in AWS.
+    /// It then stays on record as retained, so that the result names it even if this invocation dies.
     pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {
         let mut left = left.clone();
         let physical = self.physical_resources(&left.logical_id, &left.state).pop();
@@ -146,6 +150,8 @@ impl Engine<'_> {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
             return Ok(self.change(recorded.leaves()).await?.did(work));
         };
+        // The state loses its parts one by one and leaves the record with the last, so another invocation can
+        // go on with the rest.
         for physical in physical_resources {
             let mut rest = recorded.state.clone();
             if schema::is_expanded(rest.resource_type()) {
@@ -172,6 +178,8 @@ impl Engine<'_> {
         let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read();
         let request = Request {
             identifier: Some(physical.identifier.clone()),
+            // A delete that fails may have taken effect all the same, so the state is then marked to be read
+            // again.
             otherwise: if is_doubted {
                 recorded.becomes(ownership::after_failed_delete(state, physical))
             } else {
@@ -221,6 +229,8 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
+        // Nobody else can get an id that was generated. A name from a template may have been freed and taken
+        // again.
         let is_unique = has_generated_id(state);
         let is_unsure =
             remnant == Some(Remnant::Unproven) || !is_unique && (remnant.is_some() || state.is_doubtful());

@@ -105,6 +105,8 @@ impl Engine<'_> {
         let goes_on = options.cause_of_rollback().is_some();
         if !goes_on {
             let execution = options.execution.to_owned();
+            // The journal gets the decision first, so that a later invocation goes on with the rollback and
+            // does not apply the plan again.
             self.append(vec![Entry::Undo { execution, cause: error.cause() }]).await?;
         }
         match Box::pin(self.undo(plan, goes_on)).await {

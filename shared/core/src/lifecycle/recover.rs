@@ -116,8 +116,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Takes off the record what a [doubtful](crate::state::ResourceState::is_doubtful) resource state does not have
-    /// any more. Returns what is left.
+    /// Checks which parts of a [doubtful](crate::state::ResourceState::is_doubtful) resource still exist and
+    /// belong to the stack, and takes the others off the record. Returns the remaining state.
     pub(super) async fn confirm(&self, recorded: &RecordedResource) -> Result<Option<ResourceState>> {
         let mut state = recorded.state.clone();
         if !state.is_doubtful() {
@@ -127,6 +127,8 @@ impl Engine<'_> {
             // A remaining resource may exist although its stack has given it up.
             let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
                 && Address::of(&state).is_none();
+            // What cannot be read counts as existing, because a resource has to stay on record until it is
+            // deleted.
             let exists =
                 !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
             // The delete of a remnant without a proof looks for one, and names what it leaves.

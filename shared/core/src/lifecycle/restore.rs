@@ -47,6 +47,8 @@ impl Deploy<'_> {
             );
             return Ok(None);
         };
+        // If the earlier resource no longer fits the template, the step goes on without it. But a rollback
+        // must not put an empty resource in the place of one with data.
         match target.required_change(&state) {
             RequiredChange::Replace { .. } if undone_create.is_some() || !holds_data(target.type_name()) => {
                 return Ok(None);
@@ -98,11 +100,13 @@ impl Engine<'_> {
         }
         state.set_attributes(attributes(&target.schema, &live));
         let differences = compare(&target.schema, &deployed(&state), None, &live);
+        // The update that follows has to reset what has changed while no stack managed the resource.
         state.add_changed_by_hand(changed_properties(&differences.deployed));
         Ok(Some(state))
     }
 
-    /// Somebody may have taken a retained resource over, or deleted it and given its name to another one.
+    /// Says why a retained resource is no longer this stack's. Somebody may have taken it over, or deleted it
+    /// and reused its name.
     async fn why_it_is_foreign(
         &self,
         target: &Target<'_>,

@@ -87,6 +87,7 @@ impl Engine<'_> {
                     (id, end)
                 });
             }
+            // A resource can become usable before its step ends, and that lets further steps start.
             let ended = match future::select(running.next(), usable.select_next_some()).await {
                 Either::Left((ended, _)) => ended,
                 Either::Right((id, _)) => {

@@ -46,6 +46,8 @@ impl Engine<'_> {
         finish!(recovered.await?);
         self.expect_rollback(plan);
         let undone = self.undo_steps(plan, &failed).await;
+        // An ordinary failure of one step does not end the rollback, which restores as much as it can and
+        // reports all errors below.
         if undone.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
             return undone;
         }
@@ -145,7 +147,8 @@ impl Engine<'_> {
             (step.logical_id().to_owned(), needs, (back.len() - position) as u64)
         });
         self.log.plan(back.iter().map(|step| (step.logical_id().to_owned(), step)));
-        // What failed was only to undo an earlier run, if the resource state is as it was.
+        // A failed call does not count if its resource is as it was before this run. It was only to undo the
+        // change of an earlier run.
         failed.borrow_mut().retain(|id, _| match back.iter().find(|step| step.logical_id() == id) {
             Some(step) => !matches!(step, Undo::Note { .. }),
             None => before.resource(id).is_some() && self.resource(id).is_none(),
@@ -204,7 +207,8 @@ impl Engine<'_> {
             .any(|physical| !self.other_users(&physical.identity, own).is_empty())
     }
 
-    /// Lets a resource wait for its delete again, which this run has taken back into use.
+    /// Undoes the reuse of a pending delete: the resource gets its earlier properties, and waits for its
+    /// delete again.
     async fn undo_revival(
         &self,
         id: &str,
@@ -238,6 +242,7 @@ impl Engine<'_> {
             Some(old) => {
                 [old.leaves(), vec![put(id, Target::of_state(id, before)?.noted(&old.state))]].concat()
             }
+            // `recreate_all` creates the old resource again if it was deleted to make room.
             None if is_gone => new.leaves(),
             None => vec![put(id, before.clone())],
         };
@@ -260,6 +265,8 @@ impl Engine<'_> {
             if replace_policy == Some(DeletionPolicy::Snapshot) {
                 state.set_deletion_policy(replace_policy);
             }
+            // The replacement becomes a pending delete before the call, so it stays on record if the delete
+            // fails.
             changes.push(Change::Later(pending(id, &state)));
             self.change(changes).await?;
             self.dispose(&RecordedResource::pending(id, &state), plan::policy_of(&state)).await?
@@ -284,7 +291,8 @@ impl Engine<'_> {
         Ok(self.restore_state(id, before).await?.did(Work::Restore))
     }
 
-    /// Puts the resource state from before the run on record, with what only AWS decides as it is now.
+    /// Puts the resource state from before the run on record. What AWS decides, such as the attributes, keeps
+    /// its present value.
     async fn restore_state(&self, id: &str, before: &ResourceState) -> Result<End> {
         let mut state = before.clone();
         if let Some(now) = self.resource(id).filter(|now| now.resource_type() != NESTED) {

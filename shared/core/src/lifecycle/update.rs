@@ -156,6 +156,7 @@ impl Engine<'_> {
         target.drop_unknown_secrets(state, &mut complete);
         plan::drop_suspect_echoes(&target.schema, &live, &target.body, error.message(), &mut complete);
         self.fit_to_model(target, state, &live, &mut complete)?;
+        // The same patch would only be refused again.
         if complete == patch {
             return Err(error);
         }

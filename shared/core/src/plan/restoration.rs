@@ -71,7 +71,7 @@ pub struct Restoration {
     pub has_moves: bool,
 }
 
-/// Where a resource of the earlier deploy is that its logical id does not have now.
+/// Where the earlier resource of a logical id is now.
 #[derive(Clone, Copy, Debug)]
 pub enum Earlier<'e> {
     /// It waits for its delete, under this logical id.
@@ -211,7 +211,8 @@ impl Restoration {
         )
     }
 
-    /// Returns a warning for each resource with data that stays in the place of the earlier deploy's own, which is gone.
+    /// Returns a warning for each resource with data that stays, because the one that the earlier deploy had
+    /// is gone.
     pub(super) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
         let is_replaced =
             |id: &str| applies.iter().any(|step| step.id == id && step.operation == Operation::Replace);

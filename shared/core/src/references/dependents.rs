@@ -1,4 +1,4 @@
-//! The rule for every delete and replacement: nothing goes that a live stack holds (requirement E48).
+//! Checks before every delete and replacement that no live stack holds the resource (requirement E48).
 //!
 //! A stack holds a resource if its own resources may have a value that comes from it, or if it exports such a value. It does not
 //! matter through which stacks the value has come, whether the export has changed since, or where the resource has moved.
@@ -92,6 +92,7 @@ pub fn find<'r>(
     found
         .dependents
         .retain(|dependent| dependent.how != How::ImportedEarlier || Safeguard::ProtectEarlierValues.is_on());
+    // `How` sorts the most direct kind of use first, so that is the one reported for each consumer.
     found.dependents.sort();
     found.dependents.dedup_by(|one, other| one.consumer == other.consumer);
     Ok(found)
@@ -200,6 +201,7 @@ impl<'s> Search<'s> {
     }
 
     fn imports_of(&self, stack: &Stack<'_>, found: &mut Dependents) {
+        // If the record does not say which value was imported, it may be any that the export has had.
         let any = [Provenance::unknown(None)];
         for (imported, source) in stack.imports(self.producer.region.as_str()) {
             let sources = self.sources(imported, source);
@@ -239,6 +241,7 @@ impl<'s> Search<'s> {
         {
             return Some((How::Imports, named));
         }
+        // A complete provenance lists all resources of the value, and the caller has checked those.
         if !held.is_partial {
             return None;
         }
@@ -259,6 +262,7 @@ impl<'s> Search<'s> {
         if !is_unknown || !self.is_downstream(exporter) {
             return None;
         }
+        // The value may name any of the removed resources. The refusal needs only one as an example.
         let any = self.removed.logical_ids().next()?;
         Some((How::MayHold, (any.to_owned(), Vec::new())))
     }
@@ -298,7 +302,8 @@ impl<'s> Search<'s> {
         provenance.and_then(|provenance| self.named(provenance)).or_else(in_text)
     }
 
-    /// Returns the same for the current value, of which the producer's plan may know more.
+    /// Does the same as [`Self::named_by`] for the current value, of which the producer's plan may know more
+    /// than its record.
     fn named_now(&self, exporter: &Stack<'_>, export: &str, value: &Value) -> Option<Named> {
         let planned = if self.is_own(exporter) { self.removed.exports.get(export) } else { None };
         planned.map(|id| (id.clone(), Vec::new())).or_else(|| self.named_by(exporter, export, value))

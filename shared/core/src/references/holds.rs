@@ -55,6 +55,7 @@ pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<Str
         for mut held in earlier {
             if let Some(leftovers) = leftovers {
                 held.users.iter_mut().for_each(|users| users.retain(|id| leftovers.contains(id)));
+                // If the users of a value are unknown, any leftover resource may still have it.
                 if held.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
                     continue;
                 }
@@ -63,6 +64,7 @@ pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<Str
                 values.push(held);
                 continue;
             };
+            // `None` stands for unknown users, so the union is known only if both sets are.
             same.users = same.users.take().zip(held.users).map(|(one, other)| &one | &other);
             if leftovers.is_none() {
                 for (fingerprint, chain) in held.resources {
@@ -77,6 +79,7 @@ pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<Str
 /// Stores what a stack holds, after its imports are on record.
 pub(super) fn set(record: &mut Record, mut holds: Provenances) {
     let imported = imported(record);
+    // A missing entry already means "any value", so an entry that says only that is not stored.
     holds.retain(|name, values| imported.contains(name) && *values != [Provenance::unknown(None)]);
     // `builtOn` stands in for missing entries, so it must not bring back a value that has left.
     if let Some(mut deploy) = record.deploy() {

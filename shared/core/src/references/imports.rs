@@ -42,6 +42,8 @@ impl Reads {
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
+        // `output_reads` gets the reads of both lists. One that is in both counts as a read from a stack of
+        // cdkd.
         cfn_output_reads.retain(|read| output_reads.insert(read.0.clone()));
         Ok(Self {
             imports: record.reads()?.into_iter().collect(),
@@ -128,6 +130,8 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
 }
 
 fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
+    // The values are computed before the lists change, because they depend on which entries were there
+    // before.
     let held = holds::with(record, now, leftovers);
     let values = read_values::with(record, now, leftovers.is_some());
     merge(record, &now.imports, replace);

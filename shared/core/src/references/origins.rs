@@ -32,6 +32,8 @@ pub fn lacks_any(record: &Record) -> bool {
 /// fingerprints. Such a resource was deleted by hand.
 pub fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<String> {
     let is_gone = |(fingerprint, through): (&String, &Vec<String>)| {
+        // A value that has come through other stacks names a resource of theirs, which this record cannot
+        // have.
         through.is_empty() && !existing.contains(fingerprint)
     };
     let is_dangling = |(name, value): &(String, Value)| {

@@ -31,6 +31,7 @@ impl Reads {
     pub fn compare(&self, read: &OutputRead, value: Option<&Value>) -> Match {
         let Some(held) = self.read_values.get(&read.id()) else { return Match::Unknown };
         let current = value.map(digest);
+        // One known value that differs decides the matter, whatever the unknown ones are.
         if held.iter().any(|one| one != UNKNOWN && Some(one) != current.as_ref()) {
             Match::Other
         } else if held.contains(UNKNOWN) {

@@ -36,7 +36,7 @@ pub enum RunKind {
     Rollback,
 }
 
-/// The name under which programs know [`RunKind`].
+/// The earlier name of [`RunKind`], which users of the client library may still use.
 pub type Occasion = RunKind;
 
 impl RunKind {
@@ -133,6 +133,7 @@ pub type Histories = std::collections::BTreeMap<RecordKey, History>;
 /// Reads the histories from the keys of objects. Other objects are passed over.
 pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
     let mut all = Histories::new();
+    // Sorting the keys puts the entries of a stack in the order of their times.
     for place in places.into_iter().collect::<BTreeSet<_>>() {
         let Some((stack, name)) = owner(place, prefix).filter(|(_, name)| *name != FAILED) else { continue };
         let history = all.entry(stack).or_default();
@@ -148,12 +149,15 @@ impl History {
         self.entries.iter().any(|entry| entry.before != Before::New)
     }
 
-    /// Divides the entries into those to delete and those to keep, for a stack that has the revision `current` and keeps so many.
+    /// Divides the entries into those to delete and those to keep. At most `revisions` revisions stay,
+    /// including `current`.
     pub fn divide(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
         let mut later = &Before::Revision(current.clone());
         let mut count = 1;
         let newest = self.entries.iter().rev().take(revisions * ENTRIES_PER_REVISION);
         let kept = newest.take_while(|entry| {
+            // A run that has left the revision as it was, such as a failed one, must not push an older
+            // revision out.
             count += usize::from(matches!(entry.before, Before::Revision(_)) && entry.before != *later);
             later = &entry.before;
             count <= revisions

@@ -57,6 +57,7 @@ impl LogKey {
     /// Returns the key in the state bucket.
     pub fn place(&self, prefix: &str) -> String {
         let Self { at, kind, owner, run } = self;
+        // The padding makes the alphabetical order of keys their order in time.
         format!("{}{at:013}~{kind}~{owner}~{run}.json", folder(prefix))
     }
 
@@ -162,9 +163,11 @@ impl Log {
         // For each owner, the time of its first run to which one of its stacks can still go back.
         let mut reaches = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
+            // The newest run comes first, so the oldest one is inserted last and stays.
             reaches.insert(&run.owner, run.at);
         }
         let is_reached = |run: &LoggedRun| reaches.get(&run.owner).is_some_and(|first| *first <= run.at);
+        // Runs from before the log have no owner, so they may belong to any app.
         let has_earlier_runs = |run: &LoggedRun| reaches.get(&None).is_some_and(|first| *first <= run.at);
         let is_kept =
             |run: &LoggedRun| is_reached(run) || now - run.at < SHORTEST_STAY && has_earlier_runs(run);

@@ -127,6 +127,8 @@ impl Kind {
         };
         match deploy.revision {
             _ if deploy.is_dissolving => Self::Nowhere("its resources have moved to other stacks"),
+            // A record whose checksum does not match was written by another tool or an earlier cdkd, so the
+            // revision may no longer describe it.
             Some(digest)
                 if records.values().all(|record| record.is_intact())
                     || !Safeguard::VerifyChecksum.is_on() =>

@@ -328,7 +328,7 @@ impl Comparison<'_> {
         for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_mark(item)) {
             match left.iter().position(|now| fits(item, now)) {
                 Some(position) => drop(left.remove(position)),
-                // AWS keeps a security group rule only once that a template has twice.
+                // If a template has a security group rule twice, AWS keeps it only once.
                 None if item.is_object() && before[..index].contains(item) => {}
                 None => gone.push(item),
             }

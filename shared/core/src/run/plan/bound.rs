@@ -57,7 +57,8 @@ impl Bound {
         Some(Self { only_data: !binds_removals, steps: ids(Step::removes), losses: ids(is_loss), changes })
     }
 
-    /// Refuses a plan that does more. An update that may lose data, which only AWS can tell, is tried and must not replace.
+    /// Refuses a plan that exceeds the bound. If only AWS can tell whether an update needs a replacement that
+    /// loses data, the update is tried, and fails if it does.
     ///
     /// # Errors
     /// Returns `PlanOutdated`.
@@ -67,6 +68,7 @@ impl Bound {
         }
         let excess = |step: &Step| Some(exceeded(plan, &step.logical_id, self.excess(step)?));
         Error::all(plan.steps().filter_map(excess).collect())?;
+        // The same operations can write other values than those that were approved.
         let has_other_values =
             self.changes.as_ref().is_some_and(|changes| plan.lookups.have_changed_since(&changes.lookups));
         if has_other_values && (plan.has_steps() || plan.publishes) {

@@ -68,6 +68,7 @@ impl RunPlan<'_> {
         }
         let mut records = Vec::new();
         for (key, record) in around.records.iter().filter(|(key, _)| key.region == own.region) {
+            // A record that cannot be read may own one of the names, so it is an error.
             records.push((*key, record.map_err(Clone::clone)?));
         }
         export_state::conflicts(own, names, &self.dropped, records)
@@ -93,6 +94,8 @@ impl RunPlan<'_> {
         }
         if !planned.removed.is_empty() {
             let mut found = dependents::find(key, &planned.removed, around.records.iter().copied())?;
+            // Stacks of this run get their new values before the clean-up deletes anything. Only a retired
+            // export keeps its old value.
             found.take(|dependent| {
                 let keeps_it = dependent.how == How::Exports && self.retires(&dependent.consumer);
                 is_inside(&dependent.consumer) && !keeps_it

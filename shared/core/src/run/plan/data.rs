@@ -27,7 +27,8 @@ impl Loss<'_> {
 }
 
 impl RunPlan<'_> {
-    /// Lets the updates be tried of which only AWS knows whether they need a new resource. They fail if they do.
+    /// Marks the updates for which only AWS knows whether they need a replacement. They are tried, and fail
+    /// instead of losing data.
     pub(super) fn refuse_uncertain_replacements(&mut self) {
         let uncertain = self.forbidden_losses(false).into_iter().filter(|loss| is_left_to_aws(loss.step));
         let uncertain: Vec<_> =
@@ -46,7 +47,8 @@ impl RunPlan<'_> {
         if losses.is_empty() {
             return Vec::new();
         }
-        // The first hint has to be enough to get through. Whoever allows one loss refuses all others.
+        // The hint lists every loss, because one `--allow-data-loss` makes the next run refuse all losses
+        // that it does not name.
         let flags: IndexSet<String> = self
             .forbidden_losses(true)
             .iter()
@@ -56,7 +58,8 @@ impl RunPlan<'_> {
         losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
     }
 
-    /// With `guards_all`, it returns them as if the input refused every loss that it does not name.
+    /// Returns the guarded losses that the input does not allow. With `guards_all`, the data of every stack
+    /// counts as guarded.
     fn forbidden_losses(&self, guards_all: bool) -> Vec<Loss<'_>> {
         let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, guards_all));
         let all: Vec<Loss<'_>> = guarded().collect();
@@ -74,7 +77,8 @@ impl RunPlan<'_> {
 
     fn guarded_losses<'p>(&self, stack: &'p StackPlan, guards_all: bool) -> Vec<Loss<'p>> {
         let guards_data = guards_all || self.guards.guards_data(stack.key());
-        // Whoever destroys a stack means all that it has.
+        // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
+        // resources.
         let is_deploy = stack.deployment().is_some();
         let is_guarded = |step: &&Step| {
             guards_data && loses_data(step)

@@ -28,7 +28,7 @@ const HINT_OF_DEPLOY: &str =
 const HINT_OF_DESTROY: &str =
     "run the command with `--dry-run`, read what it would do, and run it again with `--plan ID`";
 
-/// All that speaks against a plan, and what its stacks have to know if nothing does.
+/// The refusals of a plan, and the results that the steps of its stacks need if there are none.
 #[derive(Debug, Default)]
 pub struct Verdict {
     /// A run fails with the first of these.
@@ -51,10 +51,11 @@ pub struct Refusal {
 }
 
 impl Verdict {
-    /// Fails as the run has to.
+    /// Fails if the run is refused.
     ///
     /// # Errors
-    /// Returns the first refusal, combined with the following ones of its sort.
+    /// Returns the first refusal. Those right after it are added as long as they too are about a stack, or
+    /// about the run.
     pub fn check(&self) -> Result<()> {
         let Some(first) = self.refusals.first() else {
             return match &self.reviewer {
@@ -118,6 +119,8 @@ impl Judge<'_> {
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
             self.verdict.refuse(check_bases(approved, &plan.bases(self.around)).err());
         }
+        // Changes of IAM permissions take time to spread, also to the resources of later stacks (requirement
+        // P25).
         let granting =
             plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
         let order: Edges = plan.config.order().into_iter().collect();
@@ -177,6 +180,7 @@ impl Judge<'_> {
         let plan = self.plan;
         let around = self.around;
         let keys = plan.config.stacks();
+        // In a hand-over CloudFormation has imported the stacks, so their consumers lose nothing.
         if !task.hand_over {
             let intents = plan.stacks.iter().filter_map(|stack| match &stack.work {
                 Work::Destroy(destruction) => Some(&destruction.intent),
@@ -199,6 +203,7 @@ impl Judge<'_> {
                 self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, its_record));
             }
         }
+        // A deploy may have extended the expiry or added a reader since the schedule started this run.
         if task.conditions.only_if_expired {
             for stack in &plan.stacks {
                 let key = stack.key();
@@ -285,7 +290,8 @@ impl RunPlan<'_> {
         id_of(json!([self.id_of_steps(), bound]).to_string().as_bytes())
     }
 
-    /// Earlier versions of cdkd have given out the id of the steps alone.
+    /// Whether `given` is the id of this destroy. Earlier versions of cdkd have given out the id of the steps
+    /// alone, so that counts too.
     fn has_id_of_destroy(&self, given: &str, around: &Surroundings<'_>) -> bool {
         [self.id_of_destroy(around), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }

@@ -1,4 +1,5 @@
-//! Makes the plan of a deploy from those of its stacks. The function looks up what each stack reads, in the order of the run.
+//! Makes the plan of a deploy from those of its stacks. `resolve` looks up what each stack reads, and adds
+//! the stacks in the order of the run.
 
 use std::collections::BTreeMap;
 
@@ -63,6 +64,8 @@ impl<'c> RunPlanner<'c> {
     /// Adds the next stack with its plan, or with the reason for which it has none.
     pub fn add(&mut self, stack: UnplannedStack, planned: Result<Planned>) {
         let key = stack.key().clone();
+        // An import that a failed deploy has left on record would block the producer. Deploying the follower
+        // clears it.
         let has_to_let_go = self.takes_away && stack.has_left_over_imports();
         let is_follower = stack.reason() == StackReason::Follower;
         let may_stay_out = is_follower && !has_to_let_go && !self.moves.involve(&key);
@@ -71,7 +74,8 @@ impl<'c> RunPlanner<'c> {
                 self.leave_alone(key, None);
                 return;
             }
-            // A read refuses no deploy, not even for a reader that was asked to follow.
+            // `Fn::GetStackOutput` does not protect an output. So a follower whose output is gone gets a
+            // warning, and the run goes on.
             Err(error) if is_follower && error.code() == Code::OutputNotFound => {
                 let warning = format!("{key} cannot follow: {}", error.message());
                 self.leave_alone(key, Some(warning));
@@ -86,6 +90,7 @@ impl<'c> RunPlanner<'c> {
             }
             Err(_) => self.planned_stacks.fail(&key),
         }
+        // An error is kept for `finish`, so that one run reports the errors of all stacks.
         self.planned.push(planned.map(|planned| Deployment { stack, planned }));
     }
 

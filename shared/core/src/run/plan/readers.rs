@@ -1,6 +1,7 @@
 //! What a plan means for the stacks that read outputs, or only depend on a stack (requirements G13, G14).
 //!
-//! Those in the run come first. Those outside of it are named, and forbid only what nobody attends.
+//! Readers in the run are deployed before the deletes. Readers outside of it cause a warning, and prevent
+//! only an expiry.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +36,7 @@ enum NextValue {
     Removed,
 }
 
-/// What the stacks from which a value may come are going to delete.
+/// The resources that are going to be deleted in the stacks from which a value may come.
 struct Losses {
     removed: Vec<RemovedResources>,
     has_replacement: bool,
@@ -88,6 +89,7 @@ impl StackPlan {
     /// Whether the plan deletes what an earlier deploy has replaced or left.
     fn deletes_leftovers(&self) -> bool {
         let left_over = self.record().deploy().unwrap_or_default().left_over;
+        // Only the step of a pending delete has an id that differs from its logical id.
         let is_leftover = |step: &Step| step.id != step.logical_id || left_over.contains(&step.id);
         self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
     }
@@ -268,8 +270,9 @@ impl RunPlan<'_> {
         found
     }
 
-    /// Returns the stacks outside of the run that import what a stack has read from another one, and lose what it names. The read
-    /// on its way protects nothing.
+    /// Returns the importers outside of the run that lose a resource in this way: the stack reads a value
+    /// with `Fn::GetStackOutput` and exports it again. The import does not protect the resource, because the
+    /// read does not.
     fn importers_behind_read(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
         if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
             return Vec::new();

@@ -91,6 +91,7 @@ impl RunPlan<'_> {
                 }
             }
         }
+        // The locks are read for a scan for consumers, and that scan needs all records.
         questions.all_records |= questions.locks;
         questions.doomed.retain(|_, resources| !resources.is_empty());
         questions.proxied.retain(|_, exports| !exports.is_empty());

@@ -39,12 +39,14 @@ pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<B
     let mut groups = BTreeSet::new();
     for key in over {
         let mut group = edges.dependents([key]);
+        // This is also true for the usual case, a stack without any dependents.
         let is_circle =
             group.iter().all(|other| over.contains(other) && edges.dependents([other]).contains(key));
         group.insert(key.clone());
         // An import may come from a stack under another name than its record says, which only the scan knows.
         let is_imported = |member: &RecordKey| {
             let found = scan::consumers(member, None, records.iter().copied());
+            // A scan that fails cannot exclude an importer, so the stack stays.
             found.map_or(true, |found| {
                 found.consumers.iter().any(|consumer| !group.contains(&lock_of(&consumer.key)))
             })

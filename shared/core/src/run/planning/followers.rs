@@ -52,6 +52,8 @@ impl Producers {
             let chains = reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
             let sources = sources.chain(chains.map(|stack| (stack.as_str(), key.region.as_str())));
             let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
+            // An export may have moved since it was imported, so whoever has its name now counts as a
+            // producer too.
             let names = reads.imports.iter().map(|import| &import.export_name);
             let names = names.chain(reads.cfn_imports.iter().map(|import| &import.export_name));
             let owners =

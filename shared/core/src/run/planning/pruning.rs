@@ -65,7 +65,8 @@ impl<'p> Pruning<'p> {
         self.new = selection.stacks.iter().filter(|stack| !known.contains(&stack.key())).collect();
     }
 
-    /// Keeps the stacks whose resources `auto` could move to a new stack, if only that were selected.
+    /// Prevents the pruning of stacks whose resources `--moves auto` might move to a new stack that is not
+    /// selected.
     pub fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
         let known = records.iter().map(|(key, _)| *key).chain(self.deployed.iter().map(|(key, _)| key));
         let known: BTreeSet<&RecordKey> = known.collect();
@@ -93,6 +94,7 @@ impl<'p> Pruning<'p> {
         let may_succeed =
             |(new, stage): &&(&RecordKey, &str)| *stage == app.stage && new.region == key.region;
         let successor = self.successors.iter().find(may_succeed);
+        // A deploy prunes only its own stages: `deploy 'Dev/*' --prune` must not destroy a stack of `Prod`.
         let is_destroyed = self.is_asked_for && !of_stage.is_empty() && successor.is_none();
         let mut new = self.new.iter().filter(|new| new.stage == app.stage && new.region == key.region);
         let renamed = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);

@@ -49,6 +49,7 @@ impl Candidate {
 /// A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
 pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
     let mut retired = vec![BTreeMap::new(); stacks.len()];
+    // The loop ends, because a round can only add retirements.
     loop {
         let gives_up = |consumer: &&Consumer| {
             stacks.iter().zip(&retired).any(|(stack, retired)| {
@@ -98,6 +99,7 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<String>) -> Vec<String> {
     let kept = reachable(first, |id| neighbours.get(id).cloned().unwrap_or_default());
     let kept: Vec<String> = kept.into_iter().map(str::to_owned).collect();
     deletes.retain(|step| !kept.contains(&step.id));
+    // The remaining steps must not wait for steps that will never run.
     for step in deletes {
         step.needs.retain(|need| !kept.contains(need));
     }

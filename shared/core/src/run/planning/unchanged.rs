@@ -41,6 +41,7 @@ impl UnchangedStacks {
     pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
         let mut through = BTreeMap::<String, BTreeSet<String>>::new();
         let mut found = BTreeMap::new();
+        // Producers come first, so `through` already has every unchanged stack that this one needs.
         for stack in levels.iter().flatten() {
             let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
             let instead = |need: &String| through.get(need).cloned().unwrap_or_else(|| [need.clone()].into());
@@ -102,7 +103,8 @@ impl Certainty {
         !may_read_news && self.keeps_imports(planned)
     }
 
-    /// Whether the values that a plan reads from other stacks are still the same then.
+    /// Whether the values that a plan reads from other stacks will be the same when the turn of its stack
+    /// comes.
     fn keeps_imports(&self, planned: &Planned) -> bool {
         let imports = &planned.plan.imports;
         let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name));
@@ -136,6 +138,7 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     }
     let evaluation =
         Evaluation::of(plan, &stack.stack, &stack.tree()?, &stack.record, &stack.stack.pseudo.stack_id)?;
+    // The real commit is tried on a copy of the records, so that this check cannot disagree with it.
     let stored =
         stack.records().map(|(path, own)| (path.to_owned(), extract(&stack.record, path, own.clone())));
     let mut records = StackRecords::new(stack.key(), stored.collect());

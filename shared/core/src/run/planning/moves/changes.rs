@@ -77,6 +77,8 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
         };
         keep_id_in_stack(id, &mut state);
         if leaving.crosses() {
+            // Readers still name the outputs of this stack. The new stack needs them to tell whom a later
+            // delete would affect.
             state.add_former_outputs(outputs_naming(key, record, id, found));
         }
         changes.push(Change::Remove { logical_id: id.to_owned() });
@@ -94,7 +96,7 @@ fn evicts(key: &RecordKey, moves: &[Move], id: &str, state: &ResourceState) -> b
     moves.iter().any(|moved| wants_place(moved) && !is_it(moved)) && !moves.iter().any(takes_it)
 }
 
-/// Returns the changes that let the resources wait for their delete whose places others take.
+/// Returns the changes that turn each displaced resource into a pending delete.
 fn evictions(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let mut changes = Vec::new();
     for (id, state) in record.resources().filter(|(id, state)| evicts(key, moves, id, state)) {
@@ -217,6 +219,7 @@ pub(super) fn users_of<'r>(record: &'r Record, id: &str, arriving: &ResourceStat
     let resource = RemovedResources::new(record, BTreeSet::new(), &[(id, String::new(), arriving)]);
     let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
     let further = |id: &String| record.view(id).map(ResourceState::dependencies).unwrap_or_default();
+    // What the arriving resource depends on cannot also be its user, or the dependencies would form a circle.
     let built_on = reachable(arriving.dependencies(), further);
     let is_user = |(id, state): &(&str, &ResourceState)| {
         !built_on.contains(*id) && strings(state.properties()).any(is_name)

@@ -172,6 +172,8 @@ impl Mover {
             choose(self.pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)));
         self.ambiguities = ambiguities;
         self.blocked = blocked;
+        // A resource that can have only one owner may move only if it keeps that owner, which only the plans
+        // can tell.
         self.postponed = moves.extract_if(.., |found| is_exclusive(&found.type_name)).collect();
         let has_moved = !moves.is_empty();
         self.make(moves);
@@ -292,6 +294,7 @@ fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, St
     while let Some(strongest) = pairs.iter().map(|pair| pair.rank).min() {
         let now: Vec<_> = pairs.extract_if(.., |pair| pair.rank == strongest).collect();
         for pair in &now {
+            // Every pair overlaps with itself, so a count of one means that it has no rival.
             if now.iter().filter(|other| pair.found.overlaps(&other.found)).count() == 1 {
                 match &pair.obstacle {
                     Some(why) => blocked.push((pair.found.clone(), why.clone())),
@@ -301,6 +304,8 @@ fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, St
                 note(&mut ambiguities, pair);
             }
         }
+        // Ambiguous and blocked pairs use up their places too. Otherwise a weaker match would win in the next
+        // round.
         pairs.retain(|pair| now.iter().all(|other| !pair.found.overlaps(&other.found)));
     }
     (moves, ambiguities, blocked)
@@ -335,6 +340,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
         before,
         desired: &new.desired,
     };
+    // A move would not save a resource that the deploy has to replace anyway.
     if matches!(change.required(), RequiredChange::Replace { .. }) {
         return None;
     }

@@ -41,8 +41,9 @@ pub fn is_needed(name: &StackName, record: &Record, selected: &SelectedStack, ow
 }
 
 impl Mover {
-    /// Refuses to delete what stays behind in former stacks, unless the mapping renames the whole stack or it was never deployed.
-    /// Then that is an ordinary edit, but a resource with data goes only if it is among the `allowed`.
+    /// Refuses to delete the resources that no move takes out of a former stack. If the mapping renames the
+    /// whole stack, or the stack was never deployed, they may go, but those with data only if they are
+    /// `allowed`.
     pub(super) fn refusals_of_former_stacks(&self, allowed: &[String]) -> Vec<Error> {
         let former = self.stacks.iter().filter(|stack| stack.reason == StackReason::MoveSource);
         former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
@@ -99,6 +100,7 @@ impl Mover {
         let ids: Vec<String> = left.iter().map(|(id, _)| format!("`{id}`")).collect();
         let message =
             format!("the app no longer has the stack `{name}`, and {why} {}", abridged(&ids, NAMED, ", "));
+        // `keep_data` may have emptied the list. Then no data is at stake, and nothing is refused.
         (!ids.is_empty()).then(|| Error::new(Code::CannotMove, message).hint(hint))
     }
 }

@@ -190,8 +190,8 @@ struct MovingStack {
     wanted: IndexMap<String, String>,
     /// The `AWS::StackId` of each nested stack, by its path.
     nested: IndexMap<String, String>,
-    /// The resource states that have left and have arrived nowhere, by their ids. The templates do not have
-    /// these ids.
+    /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
+    /// templates no longer have these ids.
     strays: Vec<(String, ResourceState)>,
     /// In a rollback, the resources to which the stack goes back.
     earlier_resources: Option<ResourceIdentities>,
@@ -407,6 +407,8 @@ impl Mover {
                 let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
                 Some(ResourceLocation { stack: former, logical_id: left.logical_id })
             };
+            // An interrupted move can end in two ways. The resource goes back if the templates no longer have
+            // its new id, and it goes on if it has left but not arrived.
             let back = stack.leavers().filter_map(|(id, state)| {
                 let from = state.arrival().map(|arrival| arrival.from).or_else(|| origin(&state))?;
                 Some((id.to_owned(), from, state))
@@ -452,6 +454,8 @@ impl Mover {
         if !is_confirmed(state) {
             return Some("an earlier run has left it unfinished".to_owned());
         }
+        // The remaining obstacles concern which stack owns the resource, and a rename within a stack does not
+        // change that.
         if source.key == target.key {
             return None;
         }
@@ -473,6 +477,7 @@ impl Mover {
             return;
         }
         self.moves.extend(moves);
+        // Passing the earlier moves again does no harm, because a move that is made yields no change.
         for MovingStack { key, record, .. } in &mut self.stacks {
             for change in changes::departures(key, record, &self.moves) {
                 change.apply(record);
@@ -498,7 +503,7 @@ fn pinned(path: &str, template: &Template) -> Vec<String> {
     marked.map(|(logical_id, _)| tree::id(path, logical_id)).collect()
 }
 
-/// Whether a resource state is known to be true.
+/// Whether the resource is known to exist as its state describes it.
 fn is_confirmed(state: &ResourceState) -> bool {
     !state.is_unfinished() && !state.is_doubtful()
 }

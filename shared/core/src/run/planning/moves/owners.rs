@@ -44,7 +44,7 @@ impl Mover {
 /// Whether a step leaves a resource of the type `exclusive` with one of its `owners`.
 fn keeps(exclusive: &str, step: &Step, plan: &Plan, owners: &BTreeSet<String>) -> bool {
     let Some(owner) = owner_through(exclusive, &step.type_name, &step.desired) else { return true };
-    // The rule of a listener that is new gets its owner from that listener.
+    // A rule of a new load balancer listener gets its owner from that listener.
     let mut needed = plan.applies.iter().filter(|other| step.needs.contains(&other.id));
     owners.contains(&owner)
         || needed.any(|other| {

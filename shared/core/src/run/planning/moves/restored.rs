@@ -43,7 +43,8 @@ impl Mover {
                 let Some(found) = misplaced.iter().position(is_it).map(|at| misplaced.remove(at)) else {
                     continue;
                 };
-                // The step of the logical id takes what waits in its own stack.
+                // A pending delete in the same stack needs no move, because the step of the logical id takes
+                // it back into use.
                 if found.is_pending && found.stack.key == target.key {
                     continue;
                 }
@@ -55,6 +56,7 @@ impl Mover {
                     Some(why) if holds_data(found.state.resource_type()) => {
                         errors.push(cannot_move_back(&found.stack.place(found.id), &target.place(id), &why));
                     }
+                    // A resource without data can be created anew at its old place.
                     Some(_) => {}
                 }
             }

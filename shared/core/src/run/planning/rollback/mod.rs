@@ -30,18 +30,21 @@ pub struct Returning {
     pub record: Record,
     /// What it goes back to. A stack without one did not exist, and is destroyed.
     pub revision: Option<Revision>,
-    /// The entries of the runs to undo, the first one first.
+    /// The history entries of the runs to undo, the oldest first.
     pub undone: Vec<(EntryKey, StoredEntry)>,
 }
 
 impl RollbackPoint {
-    /// Returns the entries of the runs that a rollback undoes. The first has found what the stack goes back to.
+    /// Returns the entries of the runs that a rollback undoes. The key of the first names the revision to go
+    /// back to.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
     pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
         let stays = |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.at <= self.at };
         let (kept, undone) = history.entries.split_at(history.entries.partition_point(stays));
+        // An entry that stays, or that of the target run itself, proves that trimming has removed nothing
+        // which has to be undone.
         if kept.is_empty() && history.is_trimmed && undone.first().is_some_and(|first| !self.is_of(first)) {
             return Err(refusal(format!("the history of {key} no longer reaches back to the run `{}`", self.run))
                 .hint("choose a later run, or name the other stacks; the parameter `KeptRevisions` says how much a stack keeps"));
@@ -54,7 +57,7 @@ impl RollbackPoint {
         !self.undone(key, history).is_ok_and(<[_]>::is_empty)
     }
 
-    /// Refuses to undo only the run of this moment if a stack has been deployed since.
+    /// Refuses to undo only the target run if another run has deployed the stack since.
     ///
     /// # Errors
     /// Returns `CannotRollBack`.

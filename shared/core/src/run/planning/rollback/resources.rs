@@ -35,6 +35,7 @@ pub fn restorations(
 ) -> Result<BTreeMap<RecordKey, Restoration>> {
     let mut restorations = BTreeMap::new();
     let mut errors = Vec::new();
+    // Resources move only within a region, so each region is traced by itself.
     for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
         let here = stacks.iter().filter(|(key, _)| key.region == *region);
         let past = Past::of(region, here.clone().map(|(key, stack)| (&key.stack, stack)).collect());
@@ -58,7 +59,7 @@ pub fn restorations(
     Error::all(errors).map(|()| restorations)
 }
 
-/// Lets the resources that the input names take the places of the earlier deploy's own.
+/// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
 fn take_given(
     restoration: &mut Restoration,
     stack: &Returning,
@@ -91,7 +92,7 @@ impl Returning {
     }
 }
 
-/// How the resource at a place has come there.
+/// What the undone runs have done to the resource that is now at some stack and logical id.
 #[derive(Clone, Debug)]
 struct Way {
     /// The place that its logical id had before the undone runs.
@@ -167,6 +168,8 @@ impl<'p> Past<'p> {
         for change in &stored.entry.changes {
             let now = place(stack, &change.logical_id);
             let way = self.way(&now);
+            // After an undone run has put another resource here, the retained one is no longer that of the
+            // earlier deploy.
             if change.retained.is_some() && way.last_step.is_none() {
                 self.left.push((way.first.clone(), change));
             }
@@ -204,6 +207,8 @@ impl<'p> Past<'p> {
         if let Some(listed) = stack.listed() {
             return listed;
         }
+        // Without a list, only a resource that no undone run has created, replaced or adopted is certain to
+        // be the earlier one.
         let mut resources = ResourceIdentities::new();
         for (_, state, way) in
             self.current().filter(|(_, _, way)| way.first.stack == *name && way.last_step.is_none())
@@ -250,6 +255,8 @@ impl<'p> Past<'p> {
             }
             retained.insert(id.clone(), state);
         }
+        // Old history entries list no resources. Their planned changes still give the physical ids of the
+        // retained ones.
         let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
             return retained;
         };
@@ -274,7 +281,8 @@ impl<'p> Past<'p> {
         unknown.filter(|(.., way)| is_created(way)).map(|(_, state, _)| identity_of(state)).collect()
     }
 
-    /// Refuses to create a twin of each resource of the earlier deploy that has moved to a stack outside of the rollback.
+    /// Refuses the rollback for each resource that has moved to a stack outside of it, and would be created a
+    /// second time.
     fn refusals_of_departures(&self, name: &StackName, restoration: &Restoration, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
         for (id, identity) in

@@ -15,7 +15,7 @@ use crate::run::documents::history::StoredEntry;
 use crate::run::planning::moves::former::partners;
 use crate::state::Record;
 
-/// What a rollback is aimed at.
+/// The run to which a rollback refers, and all else that decides which stacks take part.
 pub struct RollbackScope<'a> {
     pub log: &'a Log,
     pub run: &'a LoggedRun,
@@ -79,9 +79,9 @@ impl<'a> RollbackScope<'a> {
         self.log.histories.iter().filter(|(key, _)| !self.is_of_deploy(key)).filter_map(creator).collect()
     }
 
-    /// Whether a stack that a later run has created belongs to the target deploy: that run is of the same
-    /// app, has one of the target deploy's stacks, and the stack is in one of their stages. Another app may
-    /// depend on these, so without a name the run must have chosen one.
+    /// Whether the rollback includes a stack that a later run has created. That run must be of the same app
+    /// and share a stack with the target deploy, and the new stack must be in one of the target's stages. For
+    /// an app without a name, a shared dependency is not enough, because other apps may depend on it too.
     pub fn has_joined(&self, key: &RecordKey, later: &DeploySummary) -> bool {
         let Some(created) = later.stack(key) else { return false };
         let is_own =
@@ -135,6 +135,8 @@ impl<'a> RollbackScope<'a> {
     fn is_other_stack(&self, key: &RecordKey, undone: &[(EntryKey, StoredEntry)]) -> bool {
         let Some((first, _)) = undone.first() else { return false };
         let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
+        // The stack existed at the rollback point, yet a later run has found none. So it was destroyed in
+        // between.
         if first.before == Before::New && !self.point.is_of(first) && is_member {
             return true;
         }
@@ -177,7 +179,7 @@ impl<'a> RollbackScope<'a> {
         !is_own && !deploys.all(is_by_app)
     }
 
-    /// Refuses to take the deploy of another app back for a caller who has named only an app.
+    /// Refuses to roll back a deploy of another app than the caller's, unless the caller names stacks.
     ///
     /// # Errors
     /// Returns `CannotRollBack`.

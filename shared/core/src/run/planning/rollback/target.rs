@@ -23,13 +23,14 @@ const NAMED: usize = 5;
 pub type ReadRun<'l> = (&'l LoggedRun, DeploySummary);
 
 impl Log {
-    /// Finds the run that an input names, and the moment before or after it.
+    /// Finds the run that an input names, and the rollback point before or after it.
     ///
     /// # Errors
     /// Returns `CannotRollBack` unless exactly one name fits.
     pub fn find(&self, rollback_to: &str) -> Result<(&LoggedRun, RollbackPoint)> {
         let (name, is_before) =
             rollback_to.strip_suffix(BEFORE).map_or((rollback_to, false), |name| (name, true));
+        // A full name wins, even if it is also the beginning of a longer one.
         let is_exact = self.runs.iter().any(|run| run.name == name);
         let fits = |run: &&LoggedRun| {
             run.name == name || !is_exact && name.len() >= SHORTEST && run.name.starts_with(name)
@@ -55,6 +56,8 @@ impl Log {
                 .is_some_and(|first| first.at < run.at)
         };
         let planned = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
+        // A history that is older than the run would list it. If it does not, the run has ended before it
+        // reached that stack.
         planned.filter(|key| !would_have_entry(key)).chain(run.changed.iter().cloned()).collect()
     }
 }
@@ -79,7 +82,8 @@ impl NamedStacks {
     }
 }
 
-/// Whose last deploy a rollback undoes. It is never just anybody's.
+/// Whose last deploy a rollback undoes. Unless the input names stacks, it is that of the app or of the
+/// caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deployer {
     /// Any deploy of the named stacks is meant.
@@ -109,11 +113,13 @@ impl LastDeploy {
     pub fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         let mut candidates = Vec::new();
         for run in log.runs.iter().filter(|run| run.is_deploy() || run.kind == RunKind::Rollback) {
+            // `None` means that the key of the run does not tell, so its summary has to be read.
             let is_own = match (&self.deployer, &run.owner) {
                 (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
                 (Deployer::Anybody, _) => Some(true),
                 _ => None,
             };
+            // Rollbacks stay in the list whoever has started them, because `check_is_not_undone` needs them.
             if is_own == Some(false) && run.is_deploy() {
                 continue;
             }
@@ -121,6 +127,7 @@ impl LastDeploy {
             let is_certain = is_own == Some(true)
                 && run.is_deploy()
                 && run.changed.iter().any(|key| self.stacks.have(key));
+            // The log has the newest run first, so no run after a certain match can be the last deploy.
             if is_certain || candidates.len() == SEARCHED {
                 break;
             }
@@ -210,6 +217,7 @@ fn check_one_app(log: &Log, deploys: &[&ReadRun<'_>]) -> Result<()> {
         let is_same = |other: &mut App<'_>| {
             !other.names.is_disjoint(&app.names) || !other.stacks.is_disjoint(&app.stacks)
         };
+        // One deploy can connect several groups that have looked like separate apps so far.
         for other in apps.extract_if(.., is_same).collect::<Vec<_>>() {
             app.names.extend(other.names);
             app.stacks.extend(other.stacks);
