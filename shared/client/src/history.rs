@@ -36,7 +36,7 @@ pub enum EntryStatus {
     Unpublished,
 }
 
-/// The name under which programs know [`EntryStatus`].
+/// The earlier name of [`EntryStatus`].
 pub type Fate = EntryStatus;
 
 impl Client {

@@ -333,7 +333,7 @@ pub(crate) fn of_cause(code: String, cause: String) -> Error {
     }
 }
 
-/// Names of earlier versions of cdkd.
+/// The names that these methods had in earlier versions of cdkd.
 impl Outcome {
     /// # Errors
     /// Fails as [`Self::output`].
@@ -343,7 +343,7 @@ impl Outcome {
     }
 }
 
-/// Names of earlier versions of cdkd.
+/// The names that these methods had in earlier versions of cdkd.
 impl Client {
     /// # Errors
     /// Fails as [`Self::poll`].
