@@ -128,6 +128,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
             records.record = context.record.borrow().clone();
             match save(session, &stack, &engine.log, &mut records).await {
                 Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
+                // If the work has failed too, its error came first and is the one to report.
                 Err(error) => Err(worked.err().unwrap_or(error)),
             }
         };
@@ -138,10 +139,13 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Action::Recover => worked.await,
         _ => documents.while_reading_ahead(&stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
     };
+    // The outer result is that of the session and the save, and the inner one that of the work.
     let (worked, journal) = worked?;
     let (worked, stack) = worked?;
     let mut response = Response::of(worked, stack.with_journal(journal));
     let is_rolled_back = |error: &Error| UnfinishedState::of_error(error) == UnfinishedState::RolledBack;
+    // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be taken back.
+    // Its commit reports the error.
     if let Some(error) = response.error.as_ref().map(CaughtError::explain).filter(is_rolled_back)
         && documents
             .read_if_written::<Prepared>()
@@ -315,7 +319,8 @@ async fn apply(
         Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
     };
     Ok(match worked {
-        // The clean-up gives the proxy stack the new exports.
+        // At least one delete is reported so that the clean-up runs, because that gives the proxy stack the
+        // new exports.
         Worked::Done { deletes } => Worked::Done { deletes: deletes.max(1) },
         Worked::Failed(_, UnfinishedState::RolledBack) => {
             Box::pin(exports.restore_proxy(stack, proxy)).await;

@@ -60,6 +60,8 @@ impl Exports<'_> {
         if !before.has_any() {
             self.proxy().check().await?;
         }
+        // The record says first that there may be a proxy stack, so that a later run finds it if this one
+        // dies.
         self.note_proxy(before.or(proxy.settings)).await?;
         let held_imports = proxy.settings.imports.then_some(&plan.imports.foreign_exports);
         let imports = held_imports.into_iter().flatten();
@@ -155,6 +157,7 @@ impl Exports<'_> {
     pub async fn destroy_with_proxy(&self, delete: impl Future<Output = Result<Worked>>) -> Result<Worked> {
         let without_outputs = |present: &Proxy| Proxy { outputs: BTreeMap::new(), ..present.clone() };
         match self.proxy().change(&without_outputs).await {
+            // CloudFormation refuses to remove an export that is imported. Nothing has been deleted so far.
             Err(error) if error.code() == Code::StackHasActiveImportsError => {
                 return Ok(Worked::Failed(error, UnfinishedState::RolledBack));
             }

@@ -63,6 +63,8 @@ pub(crate) async fn add(
             }
             followers.extend(as_selected(invocation, &key, kept.stack)?);
             members.insert(key.clone(), Member { reason: StackReason::Follower, ..kept.member });
+            // Only a stack that follows can pass new values on, so the search does not go on behind the
+            // others.
             last.insert(key);
         }
     }

@@ -125,7 +125,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             let found;
             (location, members, found) =
                 Box::pin(rollback::read_stacks(&invocation, &run, &mut input, &rollback_to)).await?;
-            // A saved plan has to mean the same deploy after other deploys.
+            // `previous` means another run after the next deploy, so a saved plan names the run and its
+            // stacks.
             if rollback_to == PREVIOUS {
                 given["stacks"] = found.names.clone().into();
             }
@@ -165,6 +166,7 @@ async fn write_run_documents(
         publish_only: input.options.publish_only,
     };
     let source = StoredAssembly::open(invocation, &location).await?;
+    // A rollback may have no stack to deploy, for example if it only destroys newer ones.
     let is_empty = rollback.is_some() && members.is_empty();
     let mut selection = if is_empty { Selection::default() } else { source.select(request).await? };
     check_size(selection.stacks.len(), MOST_STACKS)?;
@@ -182,6 +184,7 @@ async fn write_run_documents(
     let deploys_app = is_deployed && matches!(input.source, AssemblySource::Upload(_));
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
     let mut task = task(invocation, &records, input, &adoption).await?;
+    // A rollback has checked the owners of its resources in `rollback::read_stacks`.
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
     }
@@ -334,6 +337,7 @@ async fn task(
         guards: Guards { triggers, ..Guards::of_input(input) },
         requests: ResourceRequests::of(input),
         kind: match input.source {
+            // New parameters make a new revision, so such a run counts as a deploy that a rollback can undo.
             AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
             AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
             AssemblySource::CloudFormation => RunKind::Adopt,

@@ -129,6 +129,8 @@ pub(crate) async fn read_stacks(
         }
         descriptions.insert(key.clone(), revision.description());
         let mut member = member(&scope, &key, &record, revision);
+        // No revision has the alarms and the expiry of a stack. The entry of the run that has removed it
+        // keeps them.
         let left =
             undone.into_iter().map(|(_, stored)| stored).find(|stored| stored.entry.revision.is_none());
         if let Some(left) = left
@@ -151,6 +153,7 @@ pub(crate) async fn read_stacks(
         notices,
         warnings,
     };
+    // The new assembly has exactly the stacks to deploy, so the patterns must not be applied again.
     input.stacks.clear();
     Ok((location, members, rollback))
 }
@@ -246,8 +249,10 @@ async fn returning(
     if let Some(warning) = scope.exclusion(key, &record, &undone) {
         return Ok(Part::Excluded(warning));
     }
+    // This error comes only now, because an excluded stack needs no revision.
     let revision = revision?;
-    // The record is what the run relies on. A deploy between the listing and that read has left an entry.
+    // The history was listed before the record was read. A deploy in between has added an entry, and then the
+    // two do not fit.
     if revisions.history().await?.entries.last() != history.entries.last() {
         return Err(Error::new(Code::PlanOutdated, format!("another run has begun to deploy {key}"))
             .hint("start the run again"));

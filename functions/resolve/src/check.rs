@@ -36,6 +36,7 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         return Ok(run.clone().into());
     }
     let unlocked = Run { dry_run: true, ..run.clone() };
+    // `is_busy` has just found no journal, so none has to be read.
     let without_journals: Vec<StackRef> =
         stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
     let view = View::ahead_of_run(invocation, &unlocked, config.deploy()?);

@@ -31,6 +31,7 @@ pub(crate) async fn decide(
     let wanted = &task.requests.moves;
     let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
     let goes_back = stacks.iter().any(|stack| stack.restoration().is_some());
+    // A dry run searches even if nobody has asked for moves, so that it can offer them.
     if !run.dry_run && !is_unfinished && !goes_back && *wanted == MoveResources::default() {
         return Ok(Moves::default());
     }
@@ -48,6 +49,7 @@ pub(crate) async fn decide(
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
     if run.dry_run && !wanted.auto {
+        // The search runs on a copy, because offered moves must not change the plan.
         let mut trial = mover.clone();
         trial.is_auto = true;
         // The plan reports what is wrong with a stack.

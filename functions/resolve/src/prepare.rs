@@ -49,7 +49,7 @@ impl From<Run> for PrepareResponse {
     }
 }
 
-/// Plans and judges a deploy. Writes only to the runs bucket.
+/// Plans and judges a deploy, and adds it to the log. It changes no record.
 pub(crate) async fn deploy(
     invocation: &Invocation,
     run: &Run,
@@ -59,6 +59,8 @@ pub(crate) async fn deploy(
     let view = View::ahead_of_run(invocation, run, config.deploy()?);
     let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &plan, stacks)).await;
+    // The time is taken before the verdict reads the alarms, so that no alarm falls between that check and
+    // the watch.
     let watched_since = plan.watches_alarms().then(settings::now);
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
@@ -82,6 +84,7 @@ pub(crate) async fn deploy(
     };
     let logged = invocation.state.log_deploy(summary.as_ref());
     let (mut run, listed, ()) = futures::try_join!(documents.write(&prepared), listed, logged)?;
+    // Each of the two writes has added only its own digest to the run.
     run.documents.extend(listed.documents);
     Ok(PrepareResponse {
         run,
@@ -115,6 +118,7 @@ pub(crate) async fn find_unchanged(
             .lookups
             .evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned))
             .await;
+        // A stack whose assets could not be published needs its turn, because that reports the error.
         let idle =
             if given.documents.contains_key(UnpublishedAssets::NAME) { None } else { idle.ok().flatten() };
         if certainty.add(stack, planned, idle.is_some()) {
@@ -151,6 +155,7 @@ pub(crate) async fn destroy(
             Error::collect(each(&entered, |(session, stack)| Participant::open(session, stack, None)).await)?;
         let mut parts: Vec<_> =
             participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
+        // CloudFormation has imported these stacks, so their importers must not stop the run.
         if task.hand_over {
             for part in &mut parts {
                 part.takes = ExportLoss::Nothing;

@@ -38,6 +38,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let mut deployment =
         Box::pin(plan(invocation, run, stack, &config, &of_stack, &staged, &dropped)).await?;
     let mut summary = None;
+    // `prepare` has judged the run and added it to the log. A run that has skipped that step needs both here.
     if prepared.is_some() {
         of_stack.enforce(&mut deployment)?;
     } else {
@@ -52,6 +53,8 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
         let mut stacks = config.stacks();
+        // An unchanged stack gets no turn and keeps its imports, so the handshake treats it as outside of the
+        // run.
         stacks.retain(|key| prepared.is_none_or(|prepared| !prepared.of(key).unchanged));
         let result;
         (result, stack) =

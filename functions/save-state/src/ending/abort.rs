@@ -202,6 +202,7 @@ pub(crate) async fn close_unfinished(
         // old versions of the lock.
         return unlock_stack(invocation, &key, &run.execution, "").await;
     };
+    // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
     let held = StackRef { nonce: Some(nonce), ..stack.clone() };
     let kept =
         Session::work_and_close(invocation, run, &held, async |session| save(session, stack, keep).await);

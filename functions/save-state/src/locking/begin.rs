@@ -201,6 +201,7 @@ async fn begin_all(
     timeout: LockTimeout,
     line: &Line,
 ) -> Result<Attempt<Vec<LockedStack>>> {
+    // All runs take their locks in the same order, so that two cannot block each other.
     keys.sort();
     keys.dedup();
     let held = match line.take_turn(invocation, run, keys, timeout).await? {
@@ -323,7 +324,7 @@ async fn write_run_documents(
     let mut refusals = Vec::new();
     let mut warnings = input.warnings.clone();
     let view = View::over(invocation, &estate);
-    // The verdict on the plan has the same refusals and readers.
+    // A dry run skips this, because the verdict on its plan reports the same refusals and readers.
     if !run.dry_run {
         warnings.extend(Box::pin(look_at_others(invocation, &view, &input, &keys, &records)).await?);
     }
@@ -539,6 +540,7 @@ fn producers(
             readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
         }
         let intent = destroy_intent(key, &readable, retained);
+        // A nested record that cannot be read may have exports, so its stack counts as a producer.
         if !is_whole || intent.takes_from_others() {
             producers.push(intent);
         }

@@ -46,6 +46,7 @@ impl Line {
         let store = &invocation.aws.store;
         let settings = &invocation.settings;
         let mut places = places(invocation).await?;
+        // Runs that were started later cannot delay this one, so their documents are not read.
         places.retain(|other| *other <= place);
         let read = each(&places, |other| async move {
             store.get(&settings.state_bucket, &other.key(&settings.prefix)).await
@@ -85,6 +86,8 @@ impl Line {
         let mut before: Vec<WaitingRun> = self.before.iter().map(|(_, other)| other.clone()).collect();
         let mut asked = BTreeMap::new();
         let mut locked = None;
+        // `decide` makes no requests. Each round fetches the one fact that it asks for, until it has a
+        // result.
         loop {
             match decide(&own, &before, &asked, locked.as_ref(), settings::now()) {
                 Turn::Ask(_) if asked.is_empty() && holds_any(invocation, run, &own.stacks).await? => {

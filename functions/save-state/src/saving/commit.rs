@@ -65,10 +65,11 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut records = session.record().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
-    // The commit of such a stack tells by its own write whether any setting has changed.
+    // The write is left to the commit, which learns from it whether a setting of the stack has changed.
     if !plan.has_steps() && !plan.publishes {
         return records.save().await.map(drop);
     }
+    // The revision has to exist before the record names it.
     if let Some(revision) = evaluation.revision_to_write(&plan, &records, records.revision().as_ref()) {
         invocation.state.revisions(&session.key).write(revision).await?;
     }
@@ -273,6 +274,7 @@ async fn remove(session: &Session, records: &mut StackRecordStore) -> Result<Opt
     if session.run.operation == RunOperation::Destroy {
         revisions.delete(&revisions.list_all().await?).await?;
     } else {
+        // The history stays, so that a rollback can bring the stack back.
         revisions.delete_all_but_history().await?;
     }
     records.delete().await?;

@@ -20,7 +20,8 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
     carry_out(invocation, run, &involved(stacks, moves), moves).await
 }
 
-/// Takes the moves of the run back, if all of their stacks are as these have left them. Otherwise they stay unfinished.
+/// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
+/// moves stay unfinished.
 pub(crate) async fn take_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     let moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
@@ -74,6 +75,8 @@ async fn carry_out(invocation: &Invocation, run: &Run, involved: &[&StackRef], m
             Ok(changes::in_transit(&session.key, &records.record, moves))
         })
     });
+    // All departures are saved before the first arrival, so two stacks never own one resource, wherever the
+    // run dies.
     let in_transit =
         &Error::collect(departures.await)?.into_iter().flat_map(|(states, _)| states).collect::<Vec<_>>();
     let is_target = |key: &RecordKey| moves.iter().any(|moved| moved.enters(key) && !moved.leaves(key));
@@ -81,6 +84,8 @@ async fn carry_out(invocation: &Invocation, run: &Run, involved: &[&StackRef], m
     let arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
+            // Arrivals go straight into the record and not into the journal, because other stacks have to see
+            // them.
             for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
                 change.apply(&mut records.record);
             }
