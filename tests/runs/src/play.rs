@@ -251,7 +251,8 @@ impl Player<'_> {
             Action::Destroy(destroy) => Box::pin(self.planned_destroy(destroy)).await?,
             Action::Adopt(adopt) => self.previewed(self.adopt(adopt), adopt.is_planned).await?,
             Action::Release(wanted) => {
-                // `cdkdctl` asks for the rules before CloudFormation imports anything, which this release does not.
+                // `cdkdctl release` checks the rules before CloudFormation imports anything, and the
+                // simulated release does not.
                 let is_free = self.checker.rule.is_none();
                 let stacks = self
                     .those(&wanted.stacks, |seen| is_free && seen.has_record && !seen.is_in_cloudformation);

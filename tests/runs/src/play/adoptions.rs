@@ -43,7 +43,7 @@ impl Player<'_> {
                 && interrupted.get(&name) != before.get(&name)
         };
         let stacks: BTreeSet<StackName> = adoption.stacks.iter().filter(is_changed).copied().collect();
-        // `cdkdctl` asks for the rules first, which this release does not.
+        // `cdkdctl release` checks the rules first, and the simulated release does not.
         if stacks.is_empty() || self.checker.rule.is_some() {
             return Ok(());
         }
