@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use cdkd_fault_proxy::{LogEntry, Rule, RuleId};
+use cdkd_fault_proxy::{FaultRule, LogEntry, RuleId};
 use cdkd_test_support::{Json, LocalAws, Options, TimeLimits};
 use serde_json::{Value, json};
 
@@ -279,7 +279,7 @@ impl World {
     }
 
     /// Adds a rule to the fault proxy, until the returned value is dropped.
-    pub fn rule(&self, rule: Rule) -> ActiveRule<'_> {
+    pub fn rule(&self, rule: FaultRule) -> ActiveRule<'_> {
         ActiveRule { world: self, id: self.aws.fault_proxy().rule(rule) }
     }
 

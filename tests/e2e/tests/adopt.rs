@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, Run, Stack, World, consumer, explores, import, producer, says, setting, webapp, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Api, Json, Query};
 use serde_json::{Value, json};
 
@@ -161,7 +161,7 @@ fn stacks_that_import_from_each_other_are_taken_over_together() {
 
     // The stacks go on record, and then CloudFormation refuses to delete them. The next run does the rest.
     let refusal =
-        world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
+        world.rule(FaultRule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &["AdoptP", "AdoptC"]).refused("AccessDenied");
     drop(refusal);
     let run = adopt(&world, &["AdoptP", "AdoptC"]);
@@ -249,7 +249,7 @@ fn p14_a_policy_that_only_cloudformation_carries_out_survives_the_adoption() {
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     let live = world.physical_id(name, "Live");
     // The next deploy gives the alias a stack of its own, in which CloudFormation carries out the policy.
-    let kill = world.rule(Rule::on("cloudformation", "ExecuteChangeSet").nth(1).kill_after());
+    let kill = world.rule(FaultRule::on("cloudformation", "ExecuteChangeSet").nth(1).kill_after());
     world.deploy(app());
     assert_eq!(kill.fired(), 1);
     let row = world.row(name, "Live");
@@ -273,7 +273,7 @@ fn an_adoption_can_be_stopped_anywhere() {
         deploy_with_cloudformation(world.aws.api(), &app, &[(&name, &format!("{name}.template.json"))]);
         let api = world.aws.api();
         let input = json!({ "adopt": true, "stacks": [&name] });
-        let rule = world.rule(Rule::on_any().body(&name).nth(point).kill_before());
+        let rule = world.rule(FaultRule::on_any().body(&name).nth(point).kill_before());
         let execution = api.start_execution("cdkd-deploy", &input).unwrap();
         reached += u64::from(rule.fires_during(&execution));
         api.stop_execution(&execution).unwrap();

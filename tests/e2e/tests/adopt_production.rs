@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Stack, World, says, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Map, Value, json};
 
@@ -205,7 +205,7 @@ fn a_dry_run_lists_every_obstacle_and_an_unreadable_resource_freezes_nothing() {
     create(&world, "AdoptMasked", &json!({ "Parameters": token, "Resources": queue }));
     let topic = json!({ "Type": "AWS::SNS::Topic", "Properties": { "DisplayName": "Aufträge" } });
     create(&world, "AdoptGarbled", &json!({ "Resources": { "Topic": topic } }));
-    let reads = Rule::on("cloudcontrol", "GetResource").body("AdoptBlind-Jobs").answer(
+    let reads = FaultRule::on("cloudcontrol", "GetResource").body("AdoptBlind-Jobs").answer(
         403,
         "AccessDeniedException",
         "no reads",
@@ -242,7 +242,8 @@ fn an_unfinished_adoption_is_undone_by_a_release() {
         api.query(Query::CloudFormation, "UpdateTerminationProtection", &protection).unwrap();
         let url = id_in_cloudformation(&world, name, "Jobs");
 
-        let refusal = world.rule(Rule::on("cloudformation", action).answer(403, "AccessDenied", "not now"));
+        let refusal =
+            world.rule(FaultRule::on("cloudformation", action).answer(403, "AccessDenied", "not now"));
         let failure = adopt(&world, &[name, &sibling]).refused("AccessDenied");
         drop(refusal);
         let command = format!("`cdkdctl release {name} {sibling} --region us-east-1`");
@@ -270,7 +271,7 @@ fn an_adoption_is_not_undone_after_cdkd_has_changed_the_stack() {
     let stack = |text: &str| Stack::with(name, &json!({ "P": setting(&json!(text)) }));
     create(&world, name, &json!({ "Resources": { "P": setting(&json!("1")) } }));
     let refusal =
-        world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
+        world.rule(FaultRule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &[name]).refused("AccessDenied");
     drop(refusal);
     world.deploy(stack("2"));
@@ -289,7 +290,7 @@ fn an_adoption_is_not_undone_after_cdkd_has_deployed_another_parameter() {
     };
     create(&world, name, &template("1"));
     let refusal =
-        world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
+        world.rule(FaultRule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &[name]).refused("AccessDenied");
     drop(refusal);
     world.deploy_with(Stack::new(name, &template("1")), json!({ "parameters": { name: { "Size": "2" } } }));

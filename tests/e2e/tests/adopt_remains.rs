@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Stack, World, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -169,7 +169,7 @@ fn a_provider_of_identities_with_another_url_is_replaced_by_cdkd() {
     let mut failing = resources("second");
     failing["Broken"] = json!({ "Type": "AWS::SQS::Queue", "DependsOn": "Issuer" });
     let _denied =
-        world.rule(Rule::on("sqs", "CreateQueue").body("AdoptIssuer").answer(403, "AccessDenied", "no"));
+        world.rule(FaultRule::on("sqs", "CreateQueue").body("AdoptIssuer").answer(403, "AccessDenied", "no"));
     assert!(!world.try_deploy(Stack::with(name, &failing)).outcome.succeeded());
     assert_eq!(value(&world, name, "Issuer"), "first");
     assert_eq!(id_in_cloudformation(&world, name, "Lookup"), "first");

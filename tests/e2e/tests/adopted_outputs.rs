@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{PARAMETER, QUEUE, Run, Stack, read, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Api, Json, Query, REGION};
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ fn e43_an_output_that_cloudformation_reads_stays_current_in_a_proxy_stack() {
     warns(&plan, &["proxy stack of ReadNet", "`Far`", "ReadFar (eu-west-1)"]);
     // The adoption ends after the stacks are on record.
     let refusal =
-        world.rule(Rule::on("cloudformation", "UpdateStack").answer(403, "AccessDenied", "not now"));
+        world.rule(FaultRule::on("cloudformation", "UpdateStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &stacks).refused("AccessDenied");
     drop(refusal);
     adopt(&world, &stacks).output();
@@ -98,7 +98,7 @@ fn e43_an_adoption_that_cannot_search_all_regions_keeps_the_outputs_without_secr
     in_cloudformation(api, "DoubtNet", Stack::new("DoubtNet", &deployed));
 
     let _refusal =
-        world.rule(Rule::on("ec2", "DescribeRegions").answer(403, "UnauthorizedOperation", "no right"));
+        world.rule(FaultRule::on("ec2", "DescribeRegions").answer(403, "UnauthorizedOperation", "no right"));
     let parameters = json!({ "DoubtNet:Token": "{{resolve:secretsmanager:doubt}}" });
     let run =
         world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": ["DoubtNet"], "parameters": parameters }));

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, PATIENCE, QUEUE, Stack, World, consumer, import, producer, producer_of, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -260,7 +260,7 @@ fn an_alarm_interrupts_the_apply() {
     let gate = world
         .aws
         .fault_proxy()
-        .hold(Rule::on("s3", "PutObject").resource("AlarmsFirst/us-east-1/staged.json"), When::After);
+        .hold(FaultRule::on("s3", "PutObject").resource("AlarmsFirst/us-east-1/staged.json"), When::After);
     let execution = world.start_deploy(app, alarm.input(180));
     gate.wait_until_held(PATIENCE).unwrap();
     alarm.go_off();

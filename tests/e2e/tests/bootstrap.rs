@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Stack, World, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Error, Json, Options};
 use serde_json::{Value, json};
 
@@ -174,7 +174,8 @@ fn a14_a_name_that_another_account_owns_is_never_adopted() {
     assert_eq!(marker(&world, "ap-east-1"), None);
     // Another account takes the name after cdkd has seen that it is free.
     let (racing, _) = names("ap-east-2");
-    let taken = Rule::on("s3", "CreateBucket").resource(&racing).answer(409, "BucketAlreadyExists", "taken");
+    let taken =
+        FaultRule::on("s3", "CreateBucket").resource(&racing).answer(409, "BucketAlreadyExists", "taken");
     let _rule = world.rule(taken);
     let cause = refused(&world, &json!({"region": "ap-east-2"}), "BucketUnavailable");
     assert!(cause["message"].as_str().unwrap().contains("belongs to another account"), "{cause}");

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, producer, read, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
@@ -53,7 +53,7 @@ fn p34_a_parameter_that_changes_during_the_run_creates_nothing_that_was_not_revi
 
     // It cannot foresee what somebody else writes.
     let execution = {
-        let writes = Rule::on("s3", "PutObject").resource("cdkd/Switch/us-east-1/state.json");
+        let writes = FaultRule::on("s3", "PutObject").resource("cdkd/Switch/us-east-1/state.json");
         let gate = Gate::new(&world, writes, When::Before);
         let execution = world.start_deploy(app("off", "two"), json!({}));
         gate.wait();

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use cdkd_e2e::{Gate, World, world, world_of_cloud_control};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, REGION, workspace};
 use http::Method;
 use serde_json::{Map, Value, json};
@@ -200,7 +200,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     resources["Second"] = json!("Third");
     let file = mapping(&world, &resources);
     let stopped_rename = || {
-        let writes = Rule::on("s3", "PutObject").resource("cdkd/Third/us-east-1/state.json");
+        let writes = FaultRule::on("s3", "PutObject").resource("cdkd/Third/us-east-1/state.json");
         let gate = Gate::new(&world, writes, When::After);
         let assembly = world.aws.upload_assembly_zip(CASES.join("renamed-stack/3")).unwrap();
         let input = json!({ "assembly": assembly, "moveResources": { "resources": resources } });

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{Stack, world, world_with_time_limit};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Archive, Json};
 use serde_json::{Value, json};
 
@@ -41,7 +41,7 @@ fn new_code_is_live_when_the_deploy_ends_and_is_rolled_back_with_it() {
     // The response is lost, and Lambda refuses the request that repeats it as long as it works on the first.
     world.change_settings(&json!({ "time_factor": 0.5 }));
     let mark = world.mark();
-    let lost = world.rule(Rule::on("lambda", "UpdateFunctionCode").nth(1).drop_after());
+    let lost = world.rule(FaultRule::on("lambda", "UpdateFunctionCode").nth(1).drop_after());
     deploy(2, 20);
     let answer =
         api.rest_ok("lambda", http::Method::GET, &format!("/2015-03-31/functions/{name}"), &[], &[]).unwrap();
@@ -152,7 +152,7 @@ fn a_version_with_its_alias_and_a_definition_change_directly_and_are_rolled_back
     let alias = format!("/2015-03-31/functions/{function}/aliases/live");
     api.rest_ok("lambda", http::Method::PUT, &alias, &[], weights.as_bytes()).unwrap();
     let mark = world.mark();
-    let lost = world.rule(Rule::on("lambda", "PublishVersion").nth(1).drop_after());
+    let lost = world.rule(FaultRule::on("lambda", "PublishVersion").nth(1).drop_after());
     world.deploy(Stack::with(stack, &resources(2)));
     let calls = world.mutations(mark);
     assert!(lost.fired() == 1 && !calls.iter().any(|call| call.contains("Resource")), "{calls:#?}");
@@ -166,7 +166,7 @@ fn a_version_with_its_alias_and_a_definition_change_directly_and_are_rolled_back
     let versions = format!("/2015-03-31/functions/{function}/versions");
     let foreign = api.rest_ok("lambda", http::Method::POST, &versions, &[], b"{}").unwrap().text();
     let foreign: Value = foreign.parse().unwrap();
-    let lost = world.rule(Rule::on("lambda", "PublishVersion").nth(1).drop_after());
+    let lost = world.rule(FaultRule::on("lambda", "PublishVersion").nth(1).drop_after());
     let other = json!({ "Version": resource("AWS::Lambda::Version", &json!({ "FunctionName": function })) });
     let failed = format!("{:?}", world.try_deploy(Stack::with("SameVersion", &other)));
     assert!(lost.fired() == 1 && failed.contains("has not changed since its version"), "{failed}");

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use std::time::Instant;
 
 use cdkd_e2e::{App, Handler, PATIENCE, Stack, World, consumer, producer, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Api, Json, LocalAws, Options, Package, Query, workspace};
 use serde_json::{Value, json};
 
@@ -146,7 +146,7 @@ fn a_run_is_started_once_and_followed_although_step_functions_fails() {
             .len()
     };
     let before = runs();
-    let on = |operation: &str| Rule::on("stepfunctions", operation);
+    let on = |operation: &str| FaultRule::on("stepfunctions", operation);
     let _lost = world.rule(on("StartExecution").times(1).drop_after());
     let _early = world.rule(on("DescribeExecution").times(1).answer(400, "ExecutionDoesNotExist", "not yet"));
     let _outage = world.rule(on("DescribeExecution").times(4).internal_error());

@@ -5,7 +5,7 @@
 use std::sync::Mutex;
 
 use cdkd_e2e::{App, Handler, Stack, World, import, respond, says, success, world_with_time_limit};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Json, REGION};
 use serde_json::{Value, json};
 
@@ -334,7 +334,7 @@ fn a_run_may_die_while_a_handler_works() {
     // The process dies right after it has sent the event. The next one finds the answer and makes no new
     // request.
     {
-        let kill = world.rule(Rule::on("sns", "Publish").nth(1).kill_after());
+        let kill = world.rule(FaultRule::on("sns", "Publish").nth(1).kill_after());
         world.deploy(app("Killed", false));
         assert_eq!(kill.fired(), 1);
     }
@@ -459,7 +459,8 @@ def handler(event, context):
         "{stored:?}"
     );
 
-    let _denied = world.rule(Rule::on("logs", "FilterLogEvents").answer(400, "AccessDeniedException", "no"));
+    let _denied =
+        world.rule(FaultRule::on("logs", "FilterLogEvents").answer(400, "AccessDeniedException", "no"));
     let said = run(api, &["deploy", text(&app)]).refuses("see the log");
     assert!(said.contains("rolled back") && !said.contains("  | "), "{said}");
 }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Run, Stack, World, consumer, explores, producer, webapp, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use http::Method;
 use serde_json::{Value, json};
@@ -382,7 +382,7 @@ fn a_policy_that_was_attached_by_hand_is_drift_and_one_of_another_stack_is_not()
     assert!(attached.contains(&wanted) && !attached.contains(&admin), "{attached}");
     drift(&["--fail", "DriftLate"]).shows("No drift was found");
 
-    let _denied = world.rule(Rule::on("cloudcontrol", "GetResource").function("cdkd-drift").answer(
+    let _denied = world.rule(FaultRule::on("cloudcontrol", "GetResource").function("cdkd-drift").answer(
         400,
         "AccessDeniedException",
         "no",

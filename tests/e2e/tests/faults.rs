@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{ActiveRule, Stack, World, WorldLease, world_of_cloud_control};
-use cdkd_fault_proxy::{Rule, RuleBuilder};
+use cdkd_fault_proxy::{FaultRule, RuleBuilder};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -52,9 +52,9 @@ fn one_queue(world: &World, stack: &str) {
 fn p1_the_network_fails_while_polling_and_nothing_is_created_twice() {
     let world = world();
     for (stack, rule) in [
-        ("PollDropped", Rule::on("cloudcontrol", "GetResourceRequestStatus").times(3).drop_after()),
-        ("PollRefused", Rule::on("cloudcontrol", "GetResourceRequestStatus").times(3).internal_error()),
-        ("PollThrottled", Rule::on("cloudcontrol", "GetResourceRequestStatus").times(3).throttle()),
+        ("PollDropped", FaultRule::on("cloudcontrol", "GetResourceRequestStatus").times(3).drop_after()),
+        ("PollRefused", FaultRule::on("cloudcontrol", "GetResourceRequestStatus").times(3).internal_error()),
+        ("PollThrottled", FaultRule::on("cloudcontrol", "GetResourceRequestStatus").times(3).throttle()),
     ] {
         let rule = world.rule(rule);
         let mark = world.mark();
@@ -69,7 +69,7 @@ fn p1_the_network_fails_while_polling_and_nothing_is_created_twice() {
 #[test]
 fn p1_a_call_whose_answer_is_lost_is_repeated_under_its_token() {
     let world = world();
-    let create = |stack: &str| Rule::on("cloudcontrol", "CreateResource").body(stack).nth(1);
+    let create = |stack: &str| FaultRule::on("cloudcontrol", "CreateResource").body(stack).nth(1);
     for (stack, rule) in [
         ("CreateNotSent", create("CreateNotSent").drop_before()),
         ("CreateInOutage", create("CreateInOutage").answer_after(500, "ServiceInternalErrorException", "no")),
@@ -81,10 +81,10 @@ fn p1_a_call_whose_answer_is_lost_is_repeated_under_its_token() {
     }
     let stack = "CreateLost";
     let url = world.physical_id(stack, "Q");
-    let update = world.rule(Rule::on("cloudcontrol", "UpdateResource").body(&url).nth(1).drop_after());
+    let update = world.rule(FaultRule::on("cloudcontrol", "UpdateResource").body(&url).nth(1).drop_after());
     world.deploy(Stack::with(stack, &json!({ "Q": queue(31) })));
     assert_eq!((update.fired(), timeout(&world, &url).as_str()), (1, "31"));
-    let delete = world.rule(Rule::on("cloudcontrol", "DeleteResource").body(&url).nth(1).drop_after());
+    let delete = world.rule(FaultRule::on("cloudcontrol", "DeleteResource").body(&url).nth(1).drop_after());
     world.destroy(stack);
     assert_eq!(delete.fired(), 1);
     assert_eq!(queues(&world, stack), [""; 0]);
@@ -439,7 +439,7 @@ const WRITES: [(&str, &str); 3] = [
 ];
 
 fn put(stack: &str, place: &str) -> RuleBuilder {
-    Rule::on("s3", "PutObject").resource(&place.replace("{}", stack))
+    FaultRule::on("s3", "PutObject").resource(&place.replace("{}", stack))
 }
 
 #[test]
@@ -468,7 +468,7 @@ fn l1_a_delete_whose_answer_is_lost_has_taken_place() {
     let stack = "LostDeletes";
     one_queue(&world, stack);
     let rules = [WRITES[0], WRITES[2]].map(|(_, place)| {
-        let delete = Rule::on("s3", "DeleteObject").resource(&place.replace("{}", stack));
+        let delete = FaultRule::on("s3", "DeleteObject").resource(&place.replace("{}", stack));
         world.rule(delete.nth(1).drop_after())
     });
     world.destroy(stack);
@@ -498,7 +498,7 @@ fn l2_a_409_is_a_retry_for_every_document() {
     one_queue(&world, stack);
     assert_eq!(rules.each_ref().map(ActiveRule::fired), [2; 3]);
     let rules = [WRITES[0], WRITES[2]].map(|(_, place)| {
-        let delete = Rule::on("s3", "DeleteObject").resource(&place.replace("{}", stack));
+        let delete = FaultRule::on("s3", "DeleteObject").resource(&place.replace("{}", stack));
         world.rule(delete.nth(1).conditional_conflict())
     });
     world.destroy(stack);
@@ -561,8 +561,8 @@ fn l2_a_412_of_the_record_is_a_conflict_and_nothing_is_lost() {
 #[test]
 fn f6_a_short_outage_of_s3_is_waited_out() {
     let world = world();
-    let slow = world.rule(Rule::on("s3", "*").resource("*InOutage*").nth(3).times(2).slow_down());
-    let broken = world.rule(Rule::on("s3", "*").resource("*InOutage*").nth(8).times(2).internal_error());
+    let slow = world.rule(FaultRule::on("s3", "*").resource("*InOutage*").nth(3).times(2).slow_down());
+    let broken = world.rule(FaultRule::on("s3", "*").resource("*InOutage*").nth(8).times(2).internal_error());
     one_queue(&world, "InOutage");
     assert_eq!((slow.fired(), broken.fired()), (2, 2));
     drop((slow, broken));
@@ -571,7 +571,7 @@ fn f6_a_short_outage_of_s3_is_waited_out() {
 #[test]
 fn a_part_whose_create_has_failed_does_not_count_as_an_earlier_resource() {
     let world = cdkd_e2e::world();
-    let unknown = world.rule(Rule::on("sqs", "SetQueueAttributes").answer(
+    let unknown = world.rule(FaultRule::on("sqs", "SetQueueAttributes").answer(
         400,
         "QueueDoesNotExist",
         "The specified queue does not exist.",
@@ -581,7 +581,7 @@ fn a_part_whose_create_has_failed_does_not_count_as_an_earlier_resource() {
     let policy = json!({ "Type": "AWS::SQS::QueuePolicy", "Properties": {
         "Queues": [{ "Ref": "Queue" }], "PolicyDocument": { "Statement": [statement] },
     } });
-    let killed = world.rule(Rule::on("s3", "PutObject").body("does not exist").nth(1).kill_after());
+    let killed = world.rule(FaultRule::on("s3", "PutObject").body("does not exist").nth(1).kill_after());
     let app = Stack::with("FailedPart", &json!({ "Queue": queue(30), "Policy": policy })).into();
     let api = world.aws.api();
     let execution = api.start_execution("cdkd-deploy", &json!({ "assembly": world.upload(&app) })).unwrap();

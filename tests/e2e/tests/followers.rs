@@ -5,7 +5,7 @@
 use cdkd_e2e::{
     Gate, PARAMETER, QUEUE, Run, Stack, World, consumer, import, producer_of, says, setting, world,
 };
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Value, json};
 
 use crate::tool::as_of_the_tool;
@@ -124,7 +124,8 @@ fn e45_a_revision_does_not_undo_a_newer_deploy() {
     let repeats =
         || api.start_execution("cdkd-deploy", &json!({ "redeploy": true, "stacks": ["LateUser"] })).unwrap();
     for (start, value) in [(&follows as &dyn Fn() -> String, "second"), (&repeats, "third")] {
-        let gate = Gate::at(&world, Rule::on("s3", "PutObject").resource("*/assembly.json"), 1, When::Before);
+        let gate =
+            Gate::at(&world, FaultRule::on("s3", "PutObject").resource("*/assembly.json"), 1, When::Before);
         let execution = start();
         gate.wait();
         world.deploy(user(value));

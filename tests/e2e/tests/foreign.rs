@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, Stack, World, destroy_refused, import, producer, read, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Query;
 use serde_json::{Map, Value, json};
 
@@ -67,7 +67,7 @@ fn e14_g7_exports_and_outputs_of_cloudformation() {
     foreign(&world, "ForeignC", &(200..259).map(export).chain([odd]).collect::<Vec<_>>());
     // The list of exports has three pages after an empty one. The third request for it is throttled twice.
     world.change_settings(&json!({"empty_first_page": true}));
-    let throttled = world.rule(Rule::on("cloudformation", "ListExports").nth(3).times(2).answer(
+    let throttled = world.rule(FaultRule::on("cloudformation", "ListExports").nth(3).times(2).answer(
         400,
         "Throttling",
         "Rate exceeded",
@@ -150,8 +150,11 @@ fn e14_e33_what_cloudformation_is_not_asked_or_does_not_tell() {
         // The first question is whether CloudFormation has deployed the stack itself.
         ("DescribeStacks", reading("Refusing", "Out0"), "OutputNotFound", 2),
     ] {
-        let refused =
-            world.rule(Rule::on("cloudformation", operation).answer(403, "AccessDenied", "no such right"));
+        let refused = world.rule(FaultRule::on("cloudformation", operation).answer(
+            403,
+            "AccessDenied",
+            "no such right",
+        ));
         let cause = world.try_deploy(app).refused(code);
         assert_eq!(refused.fired(), asked, "a refusal is not tried again");
         let told = if code == "ExportNotFound" { &cause["details"]["errors"][0] } else { &cause };
@@ -166,8 +169,11 @@ fn e14_e33_what_cloudformation_is_not_asked_or_does_not_tell() {
     world.try_deploy(reading("NoSuchStack", "Out")).refused("OutputNotFound");
 
     // Whoever may not ask CloudFormation can still deploy.
-    let denied =
-        world.rule(Rule::on("cloudformation", "DescribeStacks").answer(403, "AccessDenied", "no such right"));
+    let denied = world.rule(FaultRule::on("cloudformation", "DescribeStacks").answer(
+        403,
+        "AccessDenied",
+        "no such right",
+    ));
     assert_eq!(world.deploy_with(twin(), off).word(), "deployed");
     drop(denied);
 

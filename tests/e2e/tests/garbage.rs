@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use cdkd_e2e::{Stack, World, world, world_with_time_limit};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Error, Json};
 use serde_json::{Value, json};
 
@@ -184,7 +184,7 @@ fn a17_an_invocation_that_runs_out_of_time_is_continued() {
     let world = world_with_time_limit(6);
     world.aws.api().invoke("cdkd-bootstrap", &json!({"region": REGION})).unwrap();
     world.deploy(stack_with("v"));
-    let list = Rule::on("s3", "ListObjectsV2").function("cdkd-collect-garbage").times(1);
+    let list = FaultRule::on("s3", "ListObjectsV2").function("cdkd-collect-garbage").times(1);
     let _slow = world.rule(list.delay_before(Duration::from_secs(4)));
     let answer = collect(&world, &json!({})).unwrap();
     assert_eq!((&answer["done"], &answer["counts"]), (&json!(false), &Value::Null), "{answer}");

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, QUEUE, Stack, World, consumer, import, says, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Map, Value, json};
 
 use crate::nested::nested;
@@ -91,7 +91,7 @@ fn e48_the_scan_before_the_clean_up_sees_a_consumer_that_has_come_during_the_run
         App::from([net, stack("RaceMid", &[], &[("race-mid", import("race-net"))])])
     };
     world.deploy(app("First"));
-    let plan = Rule::on("s3", "PutObject").resource("*/RaceNet/us-east-1/plan.json");
+    let plan = FaultRule::on("s3", "PutObject").resource("*/RaceNet/us-east-1/plan.json");
     let gate = Gate::new(&world, plan, When::Before);
     let execution = world.start_deploy(app("Second"), json!({}));
     gate.wait();

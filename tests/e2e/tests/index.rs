@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::PATIENCE;
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, LocalAws, Options};
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
         send(stack);
     }
     api.put_object(bucket, &place("Earlier"), &record("Earlier", "other", "x")).unwrap();
-    aws.fault_proxy().rule(Rule::on("s3", "PutObject").resource("*/exports.json").nth(2).answer(
+    aws.fault_proxy().rule(FaultRule::on("s3", "PutObject").resource("*/exports.json").nth(2).answer(
         403,
         "AccessDenied",
         "Denied",
@@ -280,7 +280,7 @@ fn f4_throttling_loses_no_event() {
     };
     // Holds one invocation and writes records meanwhile. The invocation continues when `enough` returns true.
     let during = |generation: &str, enough: &dyn Fn() -> bool| {
-        let mine = Rule::on("s3", "GetObject").function("cdkd-rebuild-index").resource("*/Standing/*");
+        let mine = FaultRule::on("s3", "GetObject").function("cdkd-rebuild-index").resource("*/Standing/*");
         let gate = aws.fault_proxy().hold(mine.nth(1), When::Before);
         std::thread::scope(|scope| {
             // Lambda may refuse this invocation too.
@@ -339,7 +339,7 @@ fn e10_a_409_on_the_index_is_another_read() {
     for stack in ["A", "B"] {
         api.put_object(bucket, &place(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
     }
-    let writes = || Rule::on("s3", "PutObject").resource("*/exports.json");
+    let writes = || FaultRule::on("s3", "PutObject").resource("*/exports.json");
     let undecided = proxy.rule(writes().nth(1).conditional_conflict());
     let gate = proxy.hold(writes().nth(2), When::Before);
     let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Stack, World, setting};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Options, Package, Query, REGION};
 use serde_json::json;
 
@@ -33,7 +33,7 @@ fn an_interrupted_installation_under_guardrails_is_finished() {
     install(&["--parameter", "PermissionBoundary=x"]).refuses("did you mean `PermissionsBoundary`?");
     assert_eq!(world.since(0).len(), 0, "a typo is refused before any request");
 
-    let interruption = world.rule(Rule::on("lambda", "Invoke").answer(
+    let interruption = world.rule(FaultRule::on("lambda", "Invoke").answer(
         403,
         "ExpiredTokenException",
         "the session has ended",
@@ -41,7 +41,7 @@ fn an_interrupted_installation_under_guardrails_is_finished() {
     let with_boundary = format!("RolesBoundary={boundary}");
     let guarded =
         ["-p", &with_boundary, "-p", "RolePath=/platform/", "--role-arn", &role, "--tag", "team=platform"];
-    let no_policy = world.rule(Rule::on("s3", "GetBucketPolicy").resource("cdkd-artifacts-*").answer(
+    let no_policy = world.rule(FaultRule::on("s3", "GetBucketPolicy").resource("cdkd-artifacts-*").answer(
         403,
         "AccessDenied",
         "denied",

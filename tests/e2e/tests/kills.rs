@@ -18,7 +18,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{PATIENCE, WorldLease, explores, world_with_time_limit};
-use cdkd_fault_proxy::{LogEntry, Rule, RuleId, When};
+use cdkd_fault_proxy::{FaultRule, LogEntry, RuleId, When};
 use cdkd_test_support::{Api, Archive, Json, Query, workspace};
 use serde_json::{Value, json};
 
@@ -176,8 +176,8 @@ impl Scene {
     /// Watches an undisturbed run and returns its requests in order.
     fn watch(&self, stack: &str, work: Work) -> Length {
         let proxy = self.world.aws.fault_proxy();
-        let named = proxy.rule(Rule::on_any().resource(stack).delay_before(Duration::ZERO));
-        let told = proxy.rule(Rule::on_any().body(stack).delay_before(Duration::ZERO));
+        let named = proxy.rule(FaultRule::on_any().resource(stack).delay_before(Duration::ZERO));
+        let told = proxy.rule(FaultRule::on_any().body(stack).delay_before(Duration::ZERO));
         let since = proxy.last();
         let began = Instant::now();
         let execution = self.start(stack, work, 0);
@@ -391,8 +391,8 @@ impl<'a> Trap<'a> {
         let proxy = scene.world.aws.fault_proxy();
         let mark = proxy.last();
         let requests = match kill.place {
-            Place::Named(nth) => Some(Rule::on_any().resource(stack).nth(nth)),
-            Place::Told(nth) => Some(Rule::on_any().body(stack).nth(nth)),
+            Place::Named(nth) => Some(FaultRule::on_any().resource(stack).nth(nth)),
+            Place::Told(nth) => Some(FaultRule::on_any().body(stack).nth(nth)),
             Place::Progress(_) => None,
         };
         let rule = requests.map(|requests| proxy.rule(act(requests, kill.when)));
@@ -430,7 +430,7 @@ impl<'a> Trap<'a> {
         let folder = format!("/cdkd-journal/cdkd/{}/", self.stack);
         let mut nth = nth.max(1);
         loop {
-            let requests = Rule::on("s3", "PutObject").resource(&folder).nth(nth);
+            let requests = FaultRule::on("s3", "PutObject").resource(&folder).nth(nth);
             let gate = proxy.hold(requests, When::After);
             let held = loop {
                 match gate.wait_until_held(Duration::from_millis(200)) {
@@ -442,7 +442,7 @@ impl<'a> Trap<'a> {
             let rule = match held {
                 Some(_) => self.open_request()?.map(|token| {
                     proxy.rule(act(
-                        Rule::on("cloudcontrol", "GetResourceRequestStatus").resource(&token).nth(1),
+                        FaultRule::on("cloudcontrol", "GetResourceRequestStatus").resource(&token).nth(1),
                         self.kill.when,
                     ))
                 }),
@@ -476,7 +476,7 @@ impl<'a> Trap<'a> {
     }
 }
 
-fn act(requests: cdkd_fault_proxy::RuleBuilder, when: When) -> Rule {
+fn act(requests: cdkd_fault_proxy::RuleBuilder, when: When) -> FaultRule {
     if when == When::Before { requests.kill_before() } else { requests.kill_after() }
 }
 

@@ -11,7 +11,7 @@ use std::fs;
 use std::path::Path;
 
 use cdkd_e2e::{App, Run, Stack, World};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{FUNCTIONS, Json, Options};
 use serde_json::{Value, json};
 
@@ -266,7 +266,7 @@ fn s11_nothing_of_fifty_secrets_is_left_behind() {
     assert_eq!(trace(&world, &runs, &plaintexts), None, "seed {seed}");
 
     // The process dies between a call and its answer, and the next one continues with what the journal says.
-    let kill = Rule::on("cloudcontrol", "UpdateResource").nth(3).kill_after();
+    let kill = FaultRule::on("cloudcontrol", "UpdateResource").nth(3).kill_after();
     {
         let kill = world.rule(kill);
         let changed = deploy(2);

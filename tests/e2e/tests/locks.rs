@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_e2e::{App, Gate, PATIENCE, Stack, World, WorldLease, producer, says, world_with_time_limit};
-use cdkd_fault_proxy::{LogEntry, Rule, RuleBuilder, When};
+use cdkd_fault_proxy::{FaultRule, LogEntry, RuleBuilder, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -246,7 +246,7 @@ fn l16_the_next_run_does_not_wait_for_the_time_limit_of_a_dead_function() {
     let world = cdkd_e2e::world();
     let api = world.aws.api();
     world.deploy(parameter("Left", "one"));
-    let update = || Rule::on("cloudcontrol", "UpdateResource").resource("Left-").nth(1);
+    let update = || FaultRule::on("cloudcontrol", "UpdateResource").resource("Left-").nth(1);
     let began = Instant::now();
 
     // The execution is stopped while its function waits for an answer of Cloud Control.
@@ -280,7 +280,7 @@ fn l11_nothing_is_read_before_the_lease_of_a_stopped_ones_function_has_ended() {
     let _quiet = world.quiet();
     let api = world.aws.api();
     world.deploy(parameter("Outlived", "one"));
-    let update = Rule::on("cloudcontrol", "UpdateResource").resource("Outlived-").nth(1);
+    let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("Outlived-").nth(1);
     let gate = world.aws.fault_proxy().hold(update, When::Before);
     let first = world.start_deploy(parameter("Outlived", "two"), json!({}));
     let seq = gate.wait_until_held(PATIENCE).unwrap().seq;
@@ -328,7 +328,7 @@ fn l11_what_a_stopped_ones_function_does_late_has_no_effect() {
     // answers.
     let _quiet = world.quiet();
     let object = |operation: &str, place: &str, function: &str| {
-        Rule::on("s3", operation).resource(place).function(function)
+        FaultRule::on("s3", operation).resource(place).function(function)
     };
     let journal =
         |stack: &str| object("PutObject", &format!("/cdkd-journal/cdkd/{stack}/"), "cdkd-provision");
@@ -341,7 +341,7 @@ fn l11_what_a_stopped_ones_function_does_late_has_no_effect() {
         ("LateFence", journal("LateFence").nth(1), 412),
         ("LateIntent", journal("LateIntent").nth(2), 412),
         ("LateOutcome", journal("LateOutcome").nth(4), 412),
-        ("LateCall", Rule::on("cloudcontrol", "UpdateResource").resource("LateCall-").nth(1), 200),
+        ("LateCall", FaultRule::on("cloudcontrol", "UpdateResource").resource("LateCall-").nth(1), 200),
         ("LateSlice", document("PutObject", "LateSlice", "state.json", "cdkd-provision").nth(1), 412),
         ("LateCommit", document("PutObject", "LateCommit", "state.json", "cdkd-save-state").nth(1), 412),
         ("LateUnlock", document("DeleteObject", "LateUnlock", "lock.json", "cdkd-save-state").nth(1), 412),
@@ -367,7 +367,7 @@ fn l11_a_fence_in_a_journal_that_is_over_lets_nothing_through() {
     let other = ended(&world);
     world.deploy(parameter(stack, "one"));
     let fence =
-        Rule::on("s3", "PutObject").resource(&format!("/{journal}")).function("cdkd-provision").nth(1);
+        FaultRule::on("s3", "PutObject").resource(&format!("/{journal}")).function("cdkd-provision").nth(1);
     let gate = world.aws.fault_proxy().hold(fence, When::Before);
     let first = world.start_deploy(parameter(stack, "two"), json!({}));
     let seq = gate.wait_until_held(PATIENCE).unwrap().seq;
@@ -428,7 +428,7 @@ fn l16_a_function_whose_lease_ended_while_it_entered_deletes_nothing() {
         json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": "kept" } });
     let both = || Stack::with(stack, &json!({ "P": setting, "Other": setting }));
     world.deploy(both());
-    let look = Rule::on("s3", "GetObject").resource(&lock_key(stack)).function("cdkd-provision");
+    let look = FaultRule::on("s3", "GetObject").resource(&lock_key(stack)).function("cdkd-provision");
     let second_look = Gate::at(&world, look, 2, When::After);
     let first = world.start_deploy(Stack::with(stack, &json!({ "Other": setting })), json!({}));
     second_look.wait();
@@ -452,7 +452,7 @@ fn l16_a_destroy_whose_lease_ended_while_it_entered_withdraws_nothing() {
     let api = world.aws.api();
     let stack = "Spared";
     world.deploy(producer(stack, &["spared"]));
-    let look = Rule::on("s3", "GetObject").resource(&lock_key(stack)).function("cdkd-resolve");
+    let look = FaultRule::on("s3", "GetObject").resource(&lock_key(stack)).function("cdkd-resolve");
     let second_look = Gate::at(&world, look, 2, When::After);
     let destroy = api.start_execution("cdkd-destroy", &json!({ "stacks": [stack] })).unwrap();
     second_look.wait();
@@ -486,7 +486,7 @@ fn late(world: &World, stack: &str, requests: RuleBuilder, status: u16) {
     let seq = late.wait_until_held(PATIENCE).unwrap().seq;
     api.stop_execution(&first).unwrap();
     let update =
-        Rule::on("cloudcontrol", "UpdateResource").resource(&format!("{stack}-")).body("three").nth(1);
+        FaultRule::on("cloudcontrol", "UpdateResource").resource(&format!("{stack}-")).body("three").nth(1);
     let next = proxy.hold(update, When::Before);
     let second = world.start_deploy(app("three"), json!({}));
     // The second run has taken over, has finished the recovery, and is about to continue.
@@ -501,7 +501,7 @@ fn late(world: &World, stack: &str, requests: RuleBuilder, status: u16) {
         (journal, record, lock["execution"].clone(), lock["nonce"].clone(), held_in(world, stack))
     };
     let before = picture();
-    let calls = Rule::on("cloudcontrol", "UpdateResource").resource(&format!("{stack}-")).body("two");
+    let calls = FaultRule::on("cloudcontrol", "UpdateResource").resource(&format!("{stack}-")).body("two");
     let calls = world.rule(calls.delay_before(Duration::ZERO));
     late.resume();
     let entry = answered(world, seq);
@@ -527,7 +527,7 @@ fn l14_a_step_that_finds_the_lock_not_its_own_stops_before_any_call() {
     let api = world.aws.api();
     world.deploy(parameter("Overtaken", "1"));
     let other = ended(&world);
-    let update = Rule::on("cloudcontrol", "UpdateResource").resource("Overtaken");
+    let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("Overtaken");
     let gate = world.aws.fault_proxy().hold(update, When::Before);
     let input = json!({ "assembly": world.upload(&parameter("Overtaken", "2").into()) });
     let mine = api.start_execution("cdkd-deploy", &input).unwrap();
@@ -579,8 +579,10 @@ fn l14_a_step_that_finds_the_lock_not_its_own_stops_before_any_call() {
 fn f3_the_same_deploy_event_twice_starts_one_run_and_a_later_redo_is_another() {
     let world = world();
     let api = world.aws.api();
-    let gate =
-        world.aws.fault_proxy().hold(Rule::on("cloudcontrol", "CreateResource").body("Twice"), When::Before);
+    let gate = world
+        .aws
+        .fault_proxy()
+        .hold(FaultRule::on("cloudcontrol", "CreateResource").body("Twice"), When::Before);
     let input = json!({ "assembly": world.upload(&parameter("Twice", "1").into()) });
     let first = api.start_named_execution("cdkd-deploy", "build-17", &input).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
@@ -618,8 +620,10 @@ fn f7_what_no_catch_saw_leaves_no_lock_beyond_the_next_sweep() {
 
     // A run is stopped in the middle of its work, and no event tells of it.
     told(false);
-    let gate =
-        world.aws.fault_proxy().hold(Rule::on("cloudcontrol", "CreateResource").body("Swept"), When::After);
+    let gate = world
+        .aws
+        .fault_proxy()
+        .hold(FaultRule::on("cloudcontrol", "CreateResource").body("Swept"), When::After);
     let input = json!({ "assembly": world.upload(&parameter("Swept", "1").into()) });
     let stopped = api.start_execution("cdkd-deploy", &input).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();

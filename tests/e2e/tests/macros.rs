@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Run, Stack, World, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn a_function_of_sam_with_an_alias_an_api_and_a_table_is_created_changed_and_des
     // The parameter keeps its value, which SAM has made a part of a logical id.
     let mark = world.mark();
     assert_eq!((world.deploy(app(1)).word().as_str(), expansions(&world, mark)), ("unchanged", 0));
-    let lost = world.rule(Rule::on("cloudformation", "CreateChangeSet").nth(1).drop_after());
+    let lost = world.rule(FaultRule::on("cloudformation", "CreateChangeSet").nth(1).drop_after());
     world.deploy(app(2));
     assert_eq!((lost.fired(), empty_stacks(&world), live()), (1, 0, json!([2, "Größe", SECRET])));
     assert_eq!(served(), [None, Some("2".to_owned())]);
@@ -154,7 +154,8 @@ fn a_macro_of_the_user_has_to_be_allowed_and_a_saved_plan_keeps_its_result() {
     assert!(expansions(&world, mark) == 0 && first.starts_with("planned-"), "{first}");
 
     // If the empty stack cannot be deleted, the sweep does so once no run can be waiting for it.
-    let denied = world.rule(Rule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "denied"));
+    let denied =
+        world.rule(FaultRule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "denied"));
     world.deploy(user("Unique", "planned"));
     drop(denied);
     assert!(live() != first && empty_stacks(&world) == 1);

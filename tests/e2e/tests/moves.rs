@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -73,7 +73,8 @@ fn p33_a_stopped_move_to_a_new_stack_is_finished_by_the_next_run() {
         let left = Stack::with(&from, &json!({ "P": setting(&import(&export)) }));
         let app = App::from([left, with_queue(&to, "Moved", &export), consumer(&user, &[&export])]);
         {
-            let writes = Rule::on("s3", "PutObject").resource(&format!("cdkd/{to}/us-east-1/state.json"));
+            let writes =
+                FaultRule::on("s3", "PutObject").resource(&format!("cdkd/{to}/us-east-1/state.json"));
             let gate = Gate::at(&world, writes, nth, when);
             let execution = world.start_deploy(app.clone(), auto());
             gate.wait();

@@ -8,7 +8,7 @@ use cdkd_e2e::{
     App, PATIENCE, QUEUE, Run, Stack, World, consumer, import, producer, setting, world,
     world_of_cloud_control,
 };
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -225,7 +225,7 @@ fn a_run_that_dies_in_a_nested_stack_leaves_nothing_twice() {
             ("DeadParent", "cdkd/DeadParent/us-east-1/state.json", true),
             ("DeadJournal", "cdkd-journal/cdkd/DeadJournal/us-east-1/0000000004", false),
         ] {
-            let put = Rule::on("s3", "PutObject").resource(place).nth(1);
+            let put = FaultRule::on("s3", "PutObject").resource(place).nth(1);
             let kill = if before { put.kill_before() } else { put.kill_after() };
             let world = &world;
             scope.spawn(move || dies(world, name, kill));
@@ -234,7 +234,7 @@ fn a_run_that_dies_in_a_nested_stack_leaves_nothing_twice() {
 }
 
 /// Starts a deploy of a parent and its child, kills and stops it, and deploys the same again.
-fn dies(world: &World, name: &str, kill: Rule) {
+fn dies(world: &World, name: &str, kill: FaultRule) {
     let app = || family(name, &format!("{name}-arn"), 30);
     let kill = world.rule(kill);
     let execution = world.start_deploy(app(), json!({}));

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, World, import, setting, success, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Value, json};
 
 use crate::proxy_stacks::in_cloudformation;
@@ -98,7 +98,8 @@ fn a_plan_knows_what_a_stopped_run_has_done() {
     world.deploy(Stack::with("CutShort", &json!({ "Queue": queue("Retain") })));
     let mut last = setting(&json!("cut-short"));
     last["DependsOn"] = json!("Queue");
-    let gate = Gate::new(&world, Rule::on("cloudcontrol", "CreateResource").body("cut-short"), When::Before);
+    let gate =
+        Gate::new(&world, FaultRule::on("cloudcontrol", "CreateResource").body("cut-short"), When::Before);
     let execution = world
         .start_deploy(Stack::with("CutShort", &json!({ "Queue": queue("Delete"), "Last": last })), json!({}));
     gate.wait();

@@ -8,7 +8,7 @@ mod subjects;
 use std::time::Duration;
 
 use cdkd_e2e::{Stack, World, setting};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use serde_json::{Value, json};
 
 use crate::lifecycle::runs::{check_rolled_back, document, roll_back, steps};
@@ -84,7 +84,7 @@ impl<'w, S: Subject> Case<'w, S> {
         for (app, list) in
             [(self.app(1), "applies"), (self.app(2), "applies"), (self.app_without_it(), "deletes")]
         {
-            let writes = Rule::on("s3", "PutObject").resource("cdkd-journal/").body(&named);
+            let writes = FaultRule::on("s3", "PutObject").resource("cdkd-journal/").body(&named);
             let intents = self.world.rule(writes.delay_before(Duration::ZERO));
             let run = self.world.deploy(app);
             let plan = document(self.world, &run, &format!("{}/us-east-1/plan.json", self.stack));
@@ -116,7 +116,7 @@ impl<'w, S: Subject> Case<'w, S> {
         let [create, update, delete] = S::ACTIONS;
         let drop_answer = |action: &str| {
             let service = if action == update { S::SERVICE_OF_UPDATES } else { S::SERVICE };
-            self.world.rule(Rule::on(service, action).nth(1).drop_after())
+            self.world.rule(FaultRule::on(service, action).nth(1).drop_after())
         };
         for (action, value) in [(create, 1), (update, 2)] {
             let lost = drop_answer(action);
@@ -156,7 +156,7 @@ impl<'w, S: Subject> Case<'w, S> {
 fn a_response_that_cannot_be_parsed_does_not_say_that_a_resource_is_gone() {
     let world = cdkd_e2e::world();
     let case = Case::<subjects::Cluster>::new(&world, "Garbled");
-    let looks = Rule::on("cloudformation", "DescribeStacks").body("cdkd-resource-Garbled");
+    let looks = FaultRule::on("cloudformation", "DescribeStacks").body("cdkd-resource-Garbled");
     let garbled = world.rule(looks.nth(1).answer(200, "Garbled", "this is no result"));
     world.deploy(case.app(1));
     assert_eq!(garbled.fired(), 1);

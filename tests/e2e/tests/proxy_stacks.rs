@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Stack, World, consumer, import, producer, says, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Api, Query};
 use serde_json::{Value, json};
 
@@ -131,7 +131,7 @@ fn e42_cloudformation_decides_the_race_with_a_new_importer() {
     let deploy = || world.start_deploy(stack("race-two"), json!({}));
     let destroy = || api.start_execution("cdkd-destroy", &json!({ "stacks": ["RaceP"] })).unwrap();
     for start in [&deploy as &dyn Fn() -> String, &destroy] {
-        let gate = Gate::new(&world, Rule::on("cloudformation", "DeleteStack"), When::Before);
+        let gate = Gate::new(&world, FaultRule::on("cloudformation", "DeleteStack"), When::Before);
         let execution = start();
         gate.wait();
         in_cloudformation(api, "RaceUser", consumer("RaceUser", &["race-arn"]));
@@ -235,7 +235,7 @@ fn e43_a_producer_is_adopted_and_released_while_others_import_from_it() {
     assert_eq!((template(), world.queues("SharedNet")), (before, 1));
 
     let refusal =
-        world.rule(Rule::on("cloudformation", "UpdateStack").answer(403, "AccessDenied", "not now"));
+        world.rule(FaultRule::on("cloudformation", "UpdateStack").answer(403, "AccessDenied", "not now"));
     adopt(&world, &["SharedNet"]).refused("AccessDenied");
     drop(refusal);
     says(&world.try_deploy(net()).refused("DeployedByCloudFormation"), &["run it again"]);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use cdkd_e2e::{World, WorldLease, world_with_time_limit};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Error, REGION, Xml, workspace};
 use http::Method;
 use serde_json::{Value, json};
@@ -442,7 +442,7 @@ fn a7_a_publisher_that_dies_leaves_nothing_that_counts() {
         [file("manifest.json", "{}"), Packed { stored: true, ..file("asset.f/big", noise(3, 20 << 20)) }];
     let estate = Estate::new(&world, "Killed").zipped(&files).publishes("asset.f", "zip", &archive);
     for operation in ["CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload"] {
-        let rule = world.rule(Rule::on("s3", operation).resource(&estate.bucket).nth(1).kill_before());
+        let rule = world.rule(FaultRule::on("s3", operation).resource(&estate.bucket).nth(1).kill_before());
         let (kind, _) = estate.try_publish(1).unwrap_err();
         assert_ne!(kind, "InternalError", "{operation}");
         assert_eq!(world.aws.api().get_object(&estate.bucket, &archive).unwrap(), None, "{operation}");
@@ -472,8 +472,10 @@ fn an_answer_that_is_lost_does_not_matter() {
         "file",
         &plain,
     );
-    let rules = ["CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload", "PutObject"]
-        .map(|operation| world.rule(Rule::on("s3", operation).resource(&estate.bucket).nth(1).drop_after()));
+    let rules =
+        ["CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload", "PutObject"].map(|operation| {
+            world.rule(FaultRule::on("s3", operation).resource(&estate.bucket).nth(1).drop_after())
+        });
     assert_eq!(estate.publish(1), (2, 0));
     drop(rules);
     assert_eq!(unzip(&estate.object(&archive))[0].1["sha256"], sha256(&files[1].content));
@@ -488,7 +490,7 @@ fn a_part_that_fails_leaves_no_parts_behind() {
     let files =
         [file("manifest.json", "{}"), Packed { stored: true, ..file("asset.f/big", noise(4, 30 << 20)) }];
     let estate = Estate::new(&world, "Failed").zipped(&files).publishes("asset.f", "zip", &archive);
-    let rule = world.rule(Rule::on("s3", "UploadPart").resource(&estate.bucket).nth(2).answer(
+    let rule = world.rule(FaultRule::on("s3", "UploadPart").resource(&estate.bucket).nth(2).answer(
         403,
         "AccessDenied",
         "Access Denied",
@@ -732,8 +734,8 @@ fn an_invocation_that_runs_out_of_time_is_followed_by_one_that_goes_on() {
     for n in 0..count {
         estate = estate.publishes(&format!("asset.{n}"), "file", &hash_of(n));
     }
-    let rule =
-        world.rule(Rule::on("s3", "PutObject").resource(&estate.bucket).delay_before(Duration::from_secs(2)));
+    let rule = world
+        .rule(FaultRule::on("s3", "PutObject").resource(&estate.bucket).delay_before(Duration::from_secs(2)));
     let first = estate.try_publish(1).unwrap();
     assert_eq!(first["done"], false, "{first}");
     let published = first["published"].as_u64().unwrap();
@@ -746,7 +748,7 @@ fn an_invocation_that_runs_out_of_time_is_followed_by_one_that_goes_on() {
 
     // An asset that needs more time than a whole invocation has is refused.
     let rule = world.rule(
-        Rule::on("s3", "CreateMultipartUpload")
+        FaultRule::on("s3", "CreateMultipartUpload")
             .resource("assets-of-tooslow")
             .delay_before(Duration::from_secs(u64::from(TIME_LIMIT) - 3)),
     );

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, Gate, PATIENCE, World, consumer, destroy_refused, producer, producer_of, says, world};
-use cdkd_fault_proxy::{Rule, RuleBuilder, When};
+use cdkd_fault_proxy::{FaultRule, RuleBuilder, When};
 use serde_json::json;
 
 /// One of two runs that race with each other.
@@ -66,12 +66,12 @@ fn check_race(world: &World, producer: &str, url: &str, consumer: &str) {
 }
 
 fn record_write(stack: &str) -> RuleBuilder {
-    Rule::on("s3", "PutObject").resource(&format!("*/cdkd/{stack}/us-east-1/state.json"))
+    FaultRule::on("s3", "PutObject").resource(&format!("*/cdkd/{stack}/us-east-1/state.json"))
 }
 
 /// Matches the list of all records, in which a producer looks for consumers before it gives up exports.
 fn scan() -> RuleBuilder {
-    Rule::on("s3", "ListObjectsV2").resource("*/cdkd/").function("cdkd-resolve")
+    FaultRule::on("s3", "ListObjectsV2").resource("*/cdkd/").function("cdkd-resolve")
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn e28_where_both_are_refused_one_that_is_started_again_gets_through() {
     scanned.wait();
     // The consumer has seen that the export is withdrawn. Before it removes its imports from its record, the
     // producer sees them.
-    let undo = Rule::on("s3", "DeleteObject").resource(&format!("*/cdkd/{user}/us-east-1/state.json"));
+    let undo = FaultRule::on("s3", "DeleteObject").resource(&format!("*/cdkd/{user}/us-east-1/state.json"));
     let undone = Gate::new(&world, undo, When::Before);
     drop(written);
     undone.wait();
@@ -257,7 +257,7 @@ fn l16_a_step_that_ends_during_a_renewal_of_its_lease_is_not_repeated() {
     let work = Gate::new(&world, record_write("RenewingUser"), When::After);
     let racer = Racer::deploy(&world, consumer("RenewingUser", &["renewing"]));
     work.wait();
-    let journal = Rule::on("s3", "PutObject").resource("*/cdkd-journal/cdkd/RenewingUser/*");
+    let journal = FaultRule::on("s3", "PutObject").resource("*/cdkd-journal/cdkd/RenewingUser/*");
     let renewal = Gate::new(&world, journal, When::After);
     renewal.wait();
     drop(work);

@@ -300,7 +300,7 @@ fn l8_one_put_replaces_a_record_and_readers_see_the_last_good_outputs() {
     world.deploy(stack("one"));
     let mark = world.mark();
     let gate = world.aws.fault_proxy().hold(
-        cdkd_fault_proxy::Rule::on("s3", "PutObject").resource("*/Readers/us-east-1/state.json"),
+        cdkd_fault_proxy::FaultRule::on("s3", "PutObject").resource("*/Readers/us-east-1/state.json"),
         cdkd_fault_proxy::When::Before,
     );
     let assembly = world.upload(&stack("two").into());

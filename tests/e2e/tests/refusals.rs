@@ -5,7 +5,7 @@
 mod in_memory;
 
 use cdkd_e2e::{App, PATIENCE, Stack, World, refused_before_any_write, refused_with_hint, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, Archive, FUNCTIONS, REGION};
 use serde_json::{Value, json};
 
@@ -358,7 +358,7 @@ fn l6_a_running_execution_keeps_its_stack() {
     let gate = world
         .aws
         .fault_proxy()
-        .hold(Rule::on("cloudcontrol", "CreateResource").body("RunningLock"), When::Before);
+        .hold(FaultRule::on("cloudcontrol", "CreateResource").body("RunningLock"), When::Before);
     let assembly = world.upload(&Stack::with("RunningLock", &parameter()).into());
     let first = api.start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
@@ -389,7 +389,7 @@ fn one_run_waits_for_anothers_lock_as_long_as_it_is_told_to() {
     let gate = world
         .aws
         .fault_proxy()
-        .hold(Rule::on("cloudcontrol", "CreateResource").body("Patient"), When::Before);
+        .hold(FaultRule::on("cloudcontrol", "CreateResource").body("Patient"), When::Before);
     let assembly = world.upload(&Stack::with("Patient", &parameter()).into());
     let first = api.start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Stack, World, consumer, import, producer, setting, webapp, world};
-use cdkd_fault_proxy::{Rule, RuleBuilder};
+use cdkd_fault_proxy::{FaultRule, RuleBuilder};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -161,7 +161,7 @@ fn nested_stacks_go_back_to_cloudformation_with_their_parents() {
     let (succeeded, said) = release(&world, &[name, "--yes"]);
     assert!(!succeeded && said.contains(&format!("add {other}")), "{said}");
     let both = [name, other, "--yes"];
-    interrupt(&world, Rule::on("cloudformation", "ExecuteChangeSet").nth(5), &both);
+    interrupt(&world, FaultRule::on("cloudformation", "ExecuteChangeSet").nth(5), &both);
     let (succeeded, said) = release(&world, &both);
     assert!(succeeded, "{said}");
     for parent in [name, other] {
@@ -189,7 +189,7 @@ fn what_cloudformation_has_in_single_resource_stacks_goes_back_to_the_stack_of_t
     let live = world.physical_id(name, "Live");
     assert_eq!(single_resource_stacks(&world, name).len(), 2);
     // The alias belongs to no stack when this fails.
-    interrupt(&world, Rule::on("cloudformation", "ExecuteChangeSet").nth(2), &[name, "--yes"]);
+    interrupt(&world, FaultRule::on("cloudformation", "ExecuteChangeSet").nth(2), &[name, "--yes"]);
     let (succeeded, said) = release(&world, &[name, "--yes"]);
     assert!(succeeded, "{said}");
     assert_eq!(single_resource_stacks(&world, name), [""; 0]);
@@ -225,7 +225,7 @@ fn a_release_whose_last_step_fails_takes_no_permissions_away() {
     });
     world.deploy(Stack::with(name, &resources));
     // The first one imports the roles.
-    interrupt(&world, Rule::on("cloudformation", "ExecuteChangeSet").nth(2), &[name, "--yes"]);
+    interrupt(&world, FaultRule::on("cloudformation", "ExecuteChangeSet").nth(2), &[name, "--yes"]);
 
     let second = ("RoleName", "release-second");
     // Until CloudFormation has created the policies, copies stand in for them.
@@ -257,7 +257,7 @@ fn a_release_that_was_interrupted_goes_on_and_takes_producers_first() {
     assert_eq!((status(api, "ReleaseP"), status(api, "ReleaseC")), (None, None), "nothing was begun");
 
     let both = ["ReleaseC", "ReleaseP", "--yes"];
-    let change_set = || Rule::on("cloudformation", "ExecuteChangeSet");
+    let change_set = || FaultRule::on("cloudformation", "ExecuteChangeSet");
     // CloudFormation cannot import, so the stacks stay with cdkd.
     interrupt(&world, change_set(), &both);
     assert_eq!(
@@ -265,7 +265,7 @@ fn a_release_that_was_interrupted_goes_on_and_takes_producers_first() {
         (None, vec!["release-x<ReleaseP".to_owned()])
     );
     // Both have the resources, but CloudFormation may not change them.
-    interrupt(&world, Rule::on("states", "StartExecution"), &both);
+    interrupt(&world, FaultRule::on("states", "StartExecution"), &both);
     let policy = api.query(Query::CloudFormation, "GetStackPolicy", &[("StackName", "ReleaseP")]).unwrap();
     assert!(policy.get("StackPolicyBody").unwrap().contains("Deny"));
     // Everything is imported, and cdkd has forgotten the stacks.
@@ -290,7 +290,7 @@ fn nothing_is_deleted_that_an_interrupted_release_has_given_to_cloudformation() 
     let half = Stack::with("HalfReleased", &json!({ "T": table("id") }));
     world.deploy_with(stays().stack(half), json!({ "appName": "half-released" })).output();
     let name = world.physical_id("HalfReleased", "T");
-    interrupt(&world, Rule::on("states", "StartExecution"), &["HalfReleased", "--yes"]);
+    interrupt(&world, FaultRule::on("states", "StartExecution"), &["HalfReleased", "--yes"]);
     assert_eq!(status(world.aws.api(), "HalfReleased").as_deref(), Some("IMPORT_COMPLETE"));
 
     let prune = || world.deploy_with(stays(), json!({ "appName": "half-released", "prune": true }));

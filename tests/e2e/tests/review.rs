@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, Handler, QUEUE, Stack, success, world, world_of_cloud_control};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Query;
 use serde_json::{Value, json};
 
@@ -185,7 +185,7 @@ fn a_stopped_destroy_is_not_called_deployed() {
     let world = world();
     let queues = json!({ "A": { "Type": QUEUE }, "B": { "Type": QUEUE, "DependsOn": "A" } });
     world.deploy(Stack::with("HalfGone", &queues));
-    let gate = Gate::at(&world, Rule::on("sqs", "DeleteQueue"), 2, When::Before);
+    let gate = Gate::at(&world, FaultRule::on("sqs", "DeleteQueue"), 2, When::Before);
     let execution =
         world.aws.api().start_execution("cdkd-destroy", &json!({ "stacks": ["HalfGone"] })).unwrap();
     gate.wait();

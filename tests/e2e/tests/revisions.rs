@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Run, Stack, World, import, says, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -110,7 +110,7 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
     // This write publishes the stack, and comes before its deletes.
     let gate = Gate::new(
         &world,
-        Rule::on("s3", "PutObject").resource("*/Halted/us-east-1/state.json").body("leftOver"),
+        FaultRule::on("s3", "PutObject").resource("*/Halted/us-east-1/state.json").body("leftOver"),
         When::After,
     );
     let execution = world.start_deploy(user("second", json!({ "New": named("halted-new") })), json!({}));
@@ -158,7 +158,7 @@ fn stacks_of_an_earlier_version_follow_and_are_redeployed_and_released() {
     assert_eq!(current, [revision], "the revision is the one of the app, and the kept templates are gone");
     downgrade();
     // The first try empties the record of `Base`, and cannot delete it.
-    let denied = Rule::on("s3", "DeleteObjects").body("cdkd-templates/cdkd/Base").answer(
+    let denied = FaultRule::on("s3", "DeleteObjects").body("cdkd-templates/cdkd/Base").answer(
         403,
         "AccessDenied",
         "not now",

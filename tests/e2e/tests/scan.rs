@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, Stack};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Error, Json, LocalAws, Options, Package, Query, workspace};
 use http::Method;
 use serde_json::{Map, Value, json};
@@ -165,7 +165,7 @@ fn e21_a_scan_reads_what_changed_and_nothing_else() {
         (count("GetObject", "/state.json"), count("PutObject", "/references.json"))
     };
     // S3 is too busy for each of the records, more often than the client tries again by itself.
-    let rule = Rule::on("s3", "GetObject").resource("*/Stack*/state.json").times(150).slow_down();
+    let rule = FaultRule::on("s3", "GetObject").resource("*/Stack*/state.json").times(150).slow_down();
     let rule = aws.fault_proxy().rule(rule);
     let (read, written) = scan(None);
     assert!(read >= 31 && written == 1, "{read} read, {written} written");

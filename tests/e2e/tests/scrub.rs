@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use cdkd_e2e::{Gate, Stack, World, world, world_with_time_limit};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Api, Json, Options};
 use serde_json::{Value, json};
 
@@ -326,12 +326,14 @@ fn a_deploy_waits_for_a_search_and_a_search_leaves_a_locked_stack_alone() {
     let world = world();
     make_lone_secret(&world);
     let stack = plant(&world, "Shared");
-    let write = Rule::on("s3", "PutObject").resource("Shared/us-east-1/state.json").function("cdkd-scrub");
+    let write =
+        FaultRule::on("s3", "PutObject").resource("Shared/us-east-1/state.json").function("cdkd-scrub");
     let writing = Gate::new(&world, write, When::Before);
     let search = world.aws.api().start_execution("cdkd-scrub", &json!({"stacks": ["Shared"]})).unwrap();
     writing.wait();
     // The search goes on when the deploy has read its lock.
-    let read = Rule::on("s3", "GetObject").resource("Shared/us-east-1/lock.json").function("cdkd-save-state");
+    let read =
+        FaultRule::on("s3", "GetObject").resource("Shared/us-east-1/lock.json").function("cdkd-save-state");
     let reading = Gate::new(&world, read, When::After);
     let deploy = world.start_deploy(stack, json!({}));
     reading.wait();
@@ -384,7 +386,7 @@ fn a_search_can_die_anywhere_and_the_next_one_finishes() {
     for point in 1..=10 {
         put(&world, &state("Mortal"), &leaky);
         // The function writes plan and batch, what it has found, lock, journal and record, and then its results.
-        let kill = Rule::on("s3", "*").function("cdkd-scrub").nth(point * 4).times(1);
+        let kill = FaultRule::on("s3", "*").function("cdkd-scrub").nth(point * 4).times(1);
         let kill = world.rule(if point % 2 == 0 { kill.kill_before() } else { kill.kill_after() });
         let search = world.aws.api().start_execution("cdkd-scrub", &json!({})).unwrap();
         assert!(kill.fires_during(&search), "point {point} was not reached");

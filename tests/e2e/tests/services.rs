@@ -6,7 +6,7 @@
 use cdkd_e2e::{
     Handler, QUEUE, Stack, consumer, success, world, world_of_cloud_control, world_with_time_limit,
 };
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query, Xml};
 use serde_json::{Value, json};
 
@@ -550,7 +550,7 @@ fn p12_a_last_snapshot_stays_when_its_resource_is_deleted() {
     };
     assert_eq!((databases(), volumes()), (0, 0));
     // The process dies after the service has accepted the delete. The next one does not ask for another snapshot.
-    let kill = world.rule(Rule::on("rds", "DeleteDBInstance").nth(1).kill_after());
+    let kill = world.rule(FaultRule::on("rds", "DeleteDBInstance").nth(1).kill_after());
     let run = world.destroy(name);
     assert_eq!(kill.fired(), 1);
     assert_eq!(run.output()["stacks"][0]["counts"]["delete"], 2, "{}", run.output());

@@ -10,7 +10,7 @@ use cdkd_e2e::{
     App, Gate, PARAMETER, PATIENCE, QUEUE, Run, Stack, World, consumer, import, imported, producer,
     producer_of, read, says, setting, world, world_of_cloud_control,
 };
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Value, json};
 
 /// Checks that the stacks have no lock, no journal and no unfinished work on record.
@@ -832,7 +832,7 @@ fn a_run_takes_all_of_its_locks_or_none() {
     };
     world.deploy(app("one"));
     let before = pictures(&world, &["AllA", "AllB", "AllC"]);
-    let update = Rule::on("cloudcontrol", "UpdateResource").resource("AllB-");
+    let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("AllB-");
     let gate = Gate::new(&world, update, When::Before);
     let first = world.start_deploy(app("two"), json!({ "stacks": ["AllB"] }));
     gate.wait();
@@ -866,7 +866,7 @@ fn e22_a_consumer_outside_that_comes_while_a_run_takes_an_export_away() {
     world.deploy([producer("LateP", &["late"]), consumer("LateC", &["late"])]);
     let url = world.physical_id("LateP", "Q");
     let arn = world.exported("LateP", "late");
-    let update = Rule::on("cloudcontrol", "UpdateResource").resource("LateC-");
+    let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("LateC-");
     let gate = Gate::new(&world, update, When::Before);
     let new =
         || App::from([Stack::with("LateP", &json!({ "R": setting(&json!("v")) })), consumer("LateC", &[])]);

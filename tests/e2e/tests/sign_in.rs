@@ -7,7 +7,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use cdkd_e2e::{World, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Query, workspace};
 use serde_json::json;
 
@@ -55,7 +55,7 @@ fn a_role_is_assumed_with_the_code_of_an_mfa_device() {
         Said::of(status(&world, &profiles).stdin(File::open(file).unwrap()))
     };
     let assume = |code: &str| {
-        Rule::on("sts", "AssumeRole").body(&format!("SerialNumber=device-of-person&TokenCode={code}"))
+        FaultRule::on("sts", "AssumeRole").body(&format!("SerialNumber=device-of-person&TokenCode={code}"))
     };
     let _wrong = world.rule(assume("000000").answer(403, "AccessDenied", "the code is wrong"));
     let right = world.rule(assume("123456").delay_before(std::time::Duration::ZERO));

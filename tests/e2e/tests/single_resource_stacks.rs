@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{Handler, Stack, World, respond, success, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -154,14 +154,14 @@ fn what_cloudformation_refuses_is_rolled_back_and_a_run_may_die_at_every_request
     let world = world();
     for (name, action) in [("OwnCreate", "CreateStack"), ("OwnLook", "DescribeStacks")] {
         add_password(&world, name);
-        let kill = world.rule(Rule::on("cloudformation", action).nth(1).kill_after());
+        let kill = world.rule(FaultRule::on("cloudformation", action).nth(1).kill_after());
         world.deploy(app(name, &json!({})));
         assert_eq!((kill.fired(), single_resource_stacks(&world, name).len()), (1, 1), "{action}");
     }
     let name = "OwnCreate";
     let before = place(&world, name);
     {
-        let kill = world.rule(Rule::on("cloudformation", "UpdateStack").nth(1).kill_after());
+        let kill = world.rule(FaultRule::on("cloudformation", "UpdateStack").nth(1).kill_after());
         world.deploy(app(name, &json!({ "BackupRetentionPeriod": 7 })));
         assert_eq!(kill.fired(), 1);
     }
@@ -175,7 +175,7 @@ fn what_cloudformation_refuses_is_rolled_back_and_a_run_may_die_at_every_request
     assert!(cause.to_string().contains("already exists"), "{cause}");
     assert_eq!(single_resource_stacks(&world, "OwnTaken"), [""; 0]);
     {
-        let kill = world.rule(Rule::on("cloudformation", "DeleteStack").nth(1).kill_after());
+        let kill = world.rule(FaultRule::on("cloudformation", "DeleteStack").nth(1).kill_after());
         world.destroy(name);
         assert_eq!(kill.fired(), 1);
     }
@@ -254,8 +254,11 @@ fn p14_codedeploy_shifts_the_traffic_of_an_alias_that_cloudformation_updates() {
     world.deploy(app("one", false));
     let live = world.physical_id(name, "Live");
     {
-        let refusal =
-            world.rule(Rule::on("cloudformation", "UpdateStack").answer(400, "ValidationError", "not now"));
+        let refusal = world.rule(FaultRule::on("cloudformation", "UpdateStack").answer(
+            400,
+            "ValidationError",
+            "not now",
+        ));
         world.try_deploy(app("two", true)).refused("ProvisioningFailed");
         assert!(refusal.fired() > 0);
     }
@@ -403,7 +406,7 @@ fn p14_a_wait_condition_waits_for_the_signals_that_its_handle_gets() {
     let run = world.try_deploy(app("Silent", "NONE", 3000));
     run.refused("ProvisioningFailed");
     assert!(run.seconds < 300.0, "{}", run.seconds);
-    let kill = world.rule(Rule::on("cloudformation", "UpdateStack").nth(1).kill_after());
+    let kill = world.rule(FaultRule::on("cloudformation", "UpdateStack").nth(1).kill_after());
     world.deploy(app("Third", "SUCCESS", 60));
     assert_eq!(kill.fired(), 1);
     assert_ne!(world.row(name, "Wait"), before);

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{Gate, Stack, World, import, says, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::{Value, json};
 
 use crate::followers::{follow, lives, queue};
@@ -60,7 +60,7 @@ fn p36_the_alias_of_a_sam_function_follows_a_replaced_queue() {
     assert!(!lives(&world, "sam-one"));
 
     // The rollback retains the new version, and no later deploy may take it into use for another queue.
-    let refusal = world.rule(Rule::on("lambda", "UpdateAlias").nth(1).answer(
+    let refusal = world.rule(FaultRule::on("lambda", "UpdateAlias").nth(1).answer(
         400,
         "InvalidParameterValueException",
         "not now",
@@ -81,7 +81,7 @@ fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue
     world.deploy(handwritten(1));
 
     // The run ends between the update of the function and the new version.
-    let refusal = world.rule(Rule::on("lambda", "PublishVersion").answer(
+    let refusal = world.rule(FaultRule::on("lambda", "PublishVersion").answer(
         400,
         "InvalidParameterValueException",
         "not now",
@@ -111,7 +111,7 @@ fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue
     assert!(!lives(&world, "pinned-two"));
 
     // Somebody publishes the changed function first. That must not make the older version count as current.
-    let gate = Gate::new(&world, Rule::on("lambda", "ListVersionsByFunction"), When::Before);
+    let gate = Gate::new(&world, FaultRule::on("lambda", "ListVersionsByFunction"), When::Before);
     let following = json!({ "options": { "onExportChange": "follow" } });
     let execution = world.start_deploy(queue("Pinned", "pinned-four"), following);
     gate.wait();

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use cdkd_e2e::{
     App, PARAMETER, PATIENCE, QUEUE, Stack, WorldLease, explores, imported, setting, world_with_time_limit,
 };
-use cdkd_fault_proxy::{Hold, LogEntry, Rule, RuleBuilder, When};
+use cdkd_fault_proxy::{FaultRule, Hold, LogEntry, RuleBuilder, When};
 use cdkd_test_support::{Json, Outcome, REGION};
 use serde_json::{Map, Value, json};
 
@@ -66,13 +66,13 @@ enum Place {
 impl Place {
     fn requests(self, pair: &str) -> RuleBuilder {
         match self {
-            Self::Named(nth) => Rule::on_any().resource(pair).nth(nth),
-            Self::Told(nth) => Rule::on_any().body(pair).nth(nth),
+            Self::Named(nth) => FaultRule::on_any().resource(pair).nth(nth),
+            Self::Told(nth) => FaultRule::on_any().body(pair).nth(nth),
             Self::Template(Work::Destroy) => {
-                Rule::on("s3", "DeleteObjects").body(&format!("cdkd-templates/cdkd/{pair}")).nth(1)
+                FaultRule::on("s3", "DeleteObjects").body(&format!("cdkd-templates/cdkd/{pair}")).nth(1)
             }
             Self::Template(_) => {
-                Rule::on("s3", "PutObject").resource(&format!("cdkd-templates/cdkd/{pair}")).nth(1)
+                FaultRule::on("s3", "PutObject").resource(&format!("cdkd-templates/cdkd/{pair}")).nth(1)
             }
         }
     }
@@ -233,8 +233,8 @@ impl Scene {
     fn watch(&self, pair: &str, work: Work) -> Vec<Option<Place>> {
         let world = &self.world;
         let proxy = self.world.aws.fault_proxy();
-        let named = proxy.rule(Rule::on_any().resource(pair).delay_before(Duration::ZERO));
-        let told = proxy.rule(Rule::on_any().body(pair).delay_before(Duration::ZERO));
+        let named = proxy.rule(FaultRule::on_any().resource(pair).delay_before(Duration::ZERO));
+        let told = proxy.rule(FaultRule::on_any().body(pair).delay_before(Duration::ZERO));
         let mark = world.mark();
         let began = Instant::now();
         let execution = self.start(pair, work, 0).unwrap();
@@ -337,7 +337,7 @@ impl Scene {
             gate.resume();
         }
         // The rule is set before the start, so that it sees all fences.
-        let fences = Rule::on("s3", "PutObject").resource(&format!("/cdkd-journal/cdkd/{pair}"));
+        let fences = FaultRule::on("s3", "PutObject").resource(&format!("/cdkd-journal/cdkd/{pair}"));
         let fences = self.world.rule(fences.function("cdkd-save-state").delay_before(Duration::ZERO));
         let second = self.start(pair, stop.work, 1)?;
         if stop.resume == Resume::TakenOver {

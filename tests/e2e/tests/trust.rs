@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Handler, PARAMETER, PATIENCE, Stack, World, setting, success, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::ACCOUNT;
 use serde_json::{Value, json};
 
@@ -104,7 +104,7 @@ fn u3_an_answer_that_no_record_can_hold_fails_its_resource_alone() {
 fn meddled(world: &World, name: &str, assembly: &str, document: &str, meddle: impl FnOnce()) -> Value {
     let api = world.aws.api();
     let proxy = world.aws.fault_proxy();
-    let written = Rule::on("s3", "PutObject").resource(&format!("runs/{name}/{document}"));
+    let written = FaultRule::on("s3", "PutObject").resource(&format!("runs/{name}/{document}"));
     let gate = proxy.hold(written, When::After);
     let execution = api.start_named_execution("cdkd-deploy", name, &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
@@ -179,7 +179,7 @@ fn u4_a_run_stops_at_what_was_changed_since_and_names_it() {
 fn u6_a_sweep_of_an_execution_that_works_leaves_it_alone() {
     let world = world();
     world.deploy(parameter("Works", "1"));
-    let update = Rule::on("cloudcontrol", "UpdateResource").resource("Works-").nth(1);
+    let update = FaultRule::on("cloudcontrol", "UpdateResource").resource("Works-").nth(1);
     let gate = world.aws.fault_proxy().hold(update, When::Before);
     let execution = world.start_deploy(parameter("Works", "2"), json!({}));
     gate.wait_until_held(PATIENCE).unwrap();

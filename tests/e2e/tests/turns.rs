@@ -8,7 +8,7 @@ use cdkd_e2e::{
     App, Gate, PATIENCE, Run, Stack, World, consumer, import, producer, producer_of, setting, world,
     world_of_cloud_control,
 };
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::json;
 
 #[track_caller]
@@ -40,7 +40,8 @@ fn a_slow_stack_holds_up_only_those_that_wait_for_it() {
         consumer("TurnOne", &["turn-quick"]),
         consumer("TurnBoth", &["turn-quick", "turn-slow"]),
     ]);
-    let gate = Gate::new(&world, Rule::on("cloudcontrol", "CreateResource").body("TurnSlow"), When::Before);
+    let gate =
+        Gate::new(&world, FaultRule::on("cloudcontrol", "CreateResource").body("TurnSlow"), When::Before);
     let execution = world.start_deploy(app, json!({}));
     gate.wait();
     wait_until("the consumer of the quick stack is deployed", || !world.parameters("TurnOne").is_empty());
@@ -49,7 +50,8 @@ fn a_slow_stack_holds_up_only_those_that_wait_for_it() {
     assert!(api.wait(&execution).unwrap().succeeded());
     assert!(world.held("TurnBoth").contains(&world.exported("TurnSlow", "turn-slow")));
 
-    let gate = Gate::new(&world, Rule::on("cloudcontrol", "DeleteResource").body("TurnOne"), When::Before);
+    let gate =
+        Gate::new(&world, FaultRule::on("cloudcontrol", "DeleteResource").body("TurnOne"), When::Before);
     let stacks = ["TurnSlow", "TurnQuick", "TurnOne", "TurnBoth"];
     let execution = api.start_execution("cdkd-destroy", &json!({ "stacks": stacks })).unwrap();
     gate.wait();
@@ -63,7 +65,7 @@ fn a_slow_stack_holds_up_only_those_that_wait_for_it() {
 #[test]
 fn a_stack_gets_its_turn_although_a_response_is_lost_and_only_one_stack_may_work() {
     let world = world();
-    let lost = world.rule(Rule::on("states", "SendTaskSuccess").nth(1).drop_after());
+    let lost = world.rule(FaultRule::on("states", "SendTaskSuccess").nth(1).drop_after());
     let app =
         [consumer("AloneA", &["alone"]), consumer("AloneB", &["alone"]), producer("AloneZ", &["alone"])];
     let run = world.deploy_with(app, json!({ "options": { "stackConcurrency": 1 } }));
@@ -121,7 +123,7 @@ fn a_run_without_changes_locks_nothing_unless_another_is_at_work_on_its_stacks()
     assert_eq!(world.writes(mark, "lock.json"), [""; 0]);
 
     // The record still says `old` while another run makes a change, and after that run has died.
-    let gate = Gate::new(&world, Rule::on("cloudcontrol", "UpdateResource").body("IdleB"), When::After);
+    let gate = Gate::new(&world, FaultRule::on("cloudcontrol", "UpdateResource").body("IdleB"), When::After);
     let other = world.start_deploy(stack("IdleB", "new"), json!({}));
     gate.wait();
     world.try_deploy(app()).refused("StackLocked");

@@ -4,7 +4,7 @@
 
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use cdkd_e2e::{App, Stack, World, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use serde_json::json;
 
 use crate::command::{Said, folder, text};
@@ -104,7 +104,7 @@ fn large_assets_are_uploaded_once_and_published_from_their_parts() {
 #[test]
 fn an_installation_that_may_not_read_parts_gets_one_archive() {
     let world = world();
-    let _denied = world.rule(Rule::on("states", "DescribeStateMachine").answer(
+    let _denied = world.rule(FaultRule::on("states", "DescribeStateMachine").answer(
         400,
         "AccessDeniedException",
         "not allowed",

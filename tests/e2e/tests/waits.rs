@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Handler, QUEUE, Stack, World, import, success, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{ACCOUNT, Options};
 use serde_json::{Value, json};
 
@@ -112,7 +112,8 @@ fn a_handler_in_another_region_responds_to_a_bucket_there() {
     let world = world();
     let region = "ca-west-1";
     let bucket = format!("cdkd-responses-{ACCOUNT}-{region}");
-    let late = world.rule(Rule::on("s3", "PutBucketPolicy").nth(1).answer(404, "NoSuchBucket", "not yet"));
+    let late =
+        world.rule(FaultRule::on("s3", "PutBucketPolicy").nth(1).answer(404, "NoSuchBucket", "not yet"));
     world.aws.api().invoke("cdkd-bootstrap", &json!({ "region": region })).unwrap();
     assert_eq!(late.fired(), 1);
     let far = world.aws.api().in_region(region);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::body::ForwardedBody;
 use crate::proxy::Shared;
-use crate::rule::Rule;
+use crate::rule::FaultRule;
 use crate::state::{RuleId, lock};
 
 /// The beginning of all paths of the control interface. No request to S3 has it, because names of buckets
@@ -41,7 +41,7 @@ pub(crate) async fn handle(shared: &Shared, request: Request<Incoming>) -> (Resp
         })),
         ("GET", ["rules"]) => to_json(&shared.state.rules()),
         ("POST", ["rules"]) => {
-            read::<Rule>(body).await.map(|rule| json!({"id": shared.state.add_rule(rule)}))
+            read::<FaultRule>(body).await.map(|rule| json!({"id": shared.state.add_rule(rule)}))
         }
         ("DELETE", ["rules"]) => Ok(json!({"removed": shared.state.remove_rules(None)})),
         ("DELETE", ["rules", id]) => match id.parse().map(|id| shared.state.remove_rules(Some(RuleId(id)))) {

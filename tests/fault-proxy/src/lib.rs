@@ -11,15 +11,15 @@
 //!   emulator has answered it.
 //!
 //! ```no_run
-//! use cdkd_fault_proxy::{FaultProxy, Rule, When};
+//! use cdkd_fault_proxy::{FaultProxy, FaultRule, When};
 //! use std::time::Duration;
 //!
 //! # fn main() -> std::io::Result<()> {
 //! let proxy = FaultProxy::start(0, ([127, 0, 0, 1], 4566).into(), None)?;
 //! // … start the emulator with AWS_ENDPOINT_URL = proxy.url() …
 //! proxy.set_emulator_pid(4711);
-//! proxy.rule(Rule::on("cloudcontrol", "CreateResource").nth(3).kill_before());
-//! let hold = proxy.hold(Rule::on("s3", "PutObject").resource("state.json"), When::After);
+//! proxy.rule(FaultRule::on("cloudcontrol", "CreateResource").nth(3).kill_before());
+//! let hold = proxy.hold(FaultRule::on("s3", "PutObject").resource("state.json"), When::After);
 //! // … start a deployment …
 //! hold.wait_until_held(Duration::from_secs(10))?;
 //! assert_eq!(proxy.counts().get("s3", "PutObject"), 1);
@@ -47,7 +47,7 @@
 //!
 //! | request | effect |
 //! |---|---|
-//! | `POST /_faults/rules` | adds a rule, which is the JSON form of [`Rule`], and returns `{"id": 1}` |
+//! | `POST /_faults/rules` | adds a rule, which is the JSON form of [`FaultRule`], and returns `{"id": 1}` |
 //! | `GET /_faults/rules` | returns the rules and how often they have acted, as [`RuleState`] |
 //! | `DELETE /_faults/rules`, `DELETE /_faults/rules/1` | removes all rules or one, and resumes held requests |
 //! | `GET /_faults/held` | returns the requests that are held, as [`Held`] |
@@ -75,7 +75,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 pub use body::PEEK_LIMIT;
-pub use rule::{Action, Answer, Match, Rule, RuleBuilder, When};
+pub use rule::{Action, Answer, FaultRule, Match, RuleBuilder, When};
 pub use state::{Counts, Held, LOG_LIMIT, LogEntry, Outcome, RuleId, RuleState};
 
 use proxy::Shared;
@@ -133,7 +133,7 @@ impl FaultProxy {
     }
 
     /// Adds a rule. Rules act in the order in which they were added, until one of them ends the request.
-    pub fn rule(&self, rule: Rule) -> RuleId {
+    pub fn rule(&self, rule: FaultRule) -> RuleId {
         self.shared.state.add_rule(rule)
     }
 

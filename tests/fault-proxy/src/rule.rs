@@ -1,6 +1,6 @@
 //! Rules, which say what happens to which requests.
 //!
-//! The control interface takes a [`Rule`] as JSON:
+//! The control interface takes a [`FaultRule`] as JSON:
 //!
 //! ```json
 //! {"match": {"service": "s3", "operation": "PutObject", "resource": "*/state.json", "nth": 2},
@@ -127,10 +127,10 @@ impl Match {
     }
 }
 
-/// A rule. It is built with [`Rule::on`] and the methods of [`RuleBuilder`].
+/// A rule. It is built with [`FaultRule::on`] and the methods of [`RuleBuilder`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Rule {
+pub struct FaultRule {
     /// The requests that the rule applies to.
     #[serde(rename = "match", default)]
     pub matches: Match,
@@ -141,12 +141,12 @@ pub struct Rule {
     pub action: Action,
 }
 
-impl Rule {
+impl FaultRule {
     /// Starts a rule for an operation of a service. `*` stands for all.
     ///
     /// ```
-    /// use cdkd_fault_proxy::Rule;
-    /// let rule = Rule::on("cloudcontrol", "CreateResource").nth(3).kill_before();
+    /// use cdkd_fault_proxy::FaultRule;
+    /// let rule = FaultRule::on("cloudcontrol", "CreateResource").nth(3).kill_before();
     /// ```
     pub fn on(service: &str, operation: &str) -> RuleBuilder {
         RuleBuilder(Match {
@@ -201,78 +201,78 @@ impl RuleBuilder {
     }
 
     /// Delays the request on its way to the emulator.
-    pub fn delay_before(self, delay: Duration) -> Rule {
+    pub fn delay_before(self, delay: Duration) -> FaultRule {
         self.act(When::Before, Action::Delay { ms: millis(delay) })
     }
 
     /// Delays the answer on its way to the caller.
-    pub fn delay_after(self, delay: Duration) -> Rule {
+    pub fn delay_after(self, delay: Duration) -> FaultRule {
         self.act(When::After, Action::Delay { ms: millis(delay) })
     }
 
     /// Loses the request: the emulator never gets it, and the connection is closed.
-    pub fn drop_before(self) -> Rule {
+    pub fn drop_before(self) -> FaultRule {
         self.act(When::Before, Action::Drop)
     }
 
     /// Loses the answer: the request takes effect, and the connection is closed.
-    pub fn drop_after(self) -> Rule {
+    pub fn drop_after(self) -> FaultRule {
         self.act(When::After, Action::Drop)
     }
 
     /// Kills the caller before its request takes effect.
-    pub fn kill_before(self) -> Rule {
+    pub fn kill_before(self) -> FaultRule {
         self.act(When::Before, Action::Kill)
     }
 
     /// Kills the caller after its request has taken effect and before it gets the answer.
-    pub fn kill_after(self) -> Rule {
+    pub fn kill_after(self) -> FaultRule {
         self.act(When::After, Action::Kill)
     }
 
     /// Answers with an error, and the request does not take effect.
-    pub fn answer(self, status: u16, code: &str, message: &str) -> Rule {
+    pub fn answer(self, status: u16, code: &str, message: &str) -> FaultRule {
         self.answer_when(When::Before, status, code, message)
     }
 
     /// Answers with an error although the request takes effect.
-    pub fn answer_after(self, status: u16, code: &str, message: &str) -> Rule {
+    pub fn answer_after(self, status: u16, code: &str, message: &str) -> FaultRule {
         self.answer_when(When::After, status, code, message)
     }
 
     /// Answers 409 `ConditionalRequestConflict`, as S3 does if another conditional write runs at the same
     /// time.
-    pub fn conditional_conflict(self) -> Rule {
+    pub fn conditional_conflict(self) -> FaultRule {
         self.answer(409, "ConditionalRequestConflict", "A conflicting operation occurred, retry the request.")
     }
 
     /// Answers 412 `PreconditionFailed`, as S3 does if the condition of a write is false.
-    pub fn precondition_failed(self) -> Rule {
+    pub fn precondition_failed(self) -> FaultRule {
         let message = "At least one of the pre-conditions you specified did not hold";
         self.answer(412, "PreconditionFailed", message)
     }
 
     /// Answers 500 `InternalError`, and the request does not take effect.
-    pub fn internal_error(self) -> Rule {
+    pub fn internal_error(self) -> FaultRule {
         self.answer(500, "InternalError", "We encountered an internal error. Please try again.")
     }
 
     /// Answers 503 `SlowDown`, with which S3 throttles requests.
-    pub fn slow_down(self) -> Rule {
+    pub fn slow_down(self) -> FaultRule {
         self.answer(503, "SlowDown", "Please reduce your request rate.")
     }
 
     /// Answers 400 `ThrottlingException`, with which services that use a JSON protocol throttle requests.
-    pub fn throttle(self) -> Rule {
+    pub fn throttle(self) -> FaultRule {
         self.answer(400, "ThrottlingException", "Rate exceeded")
     }
 
     /// Completes the rule with an action.
-    pub fn act(self, when: When, action: Action) -> Rule {
-        Rule { matches: self.0, when, action }
+    pub fn act(self, when: When, action: Action) -> FaultRule {
+        FaultRule { matches: self.0, when, action }
     }
 
-    fn answer_when(self, when: When, status: u16, code: &str, message: &str) -> Rule {
+    fn answer_when(self, when: When, status: u16, code: &str, message: &str) -> FaultRule {
         let answer = Answer { status, code: code.to_owned(), message: message.to_owned() };
         self.act(when, Action::Answer(answer))
     }
@@ -335,14 +335,14 @@ mod tests {
     fn rules_are_read_from_json() -> Result<(), serde_json::Error> {
         let text =
             r#"{"match": {"service": "s3", "nth": 2}, "when": "after", "action": {"delay": {"ms": 5}}}"#;
-        let rule: Rule = serde_json::from_str(text)?;
+        let rule: FaultRule = serde_json::from_str(text)?;
         let mut built = RuleBuilder(Match { service: Some("s3".to_owned()), ..Match::default() });
         built = built.nth(2);
         assert_eq!(rule, built.delay_after(Duration::from_millis(5)));
-        let rule: Rule = serde_json::from_str(r#"{"action": "drop"}"#)?;
-        assert_eq!(rule, Rule::on_any().drop_before());
+        let rule: FaultRule = serde_json::from_str(r#"{"action": "drop"}"#)?;
+        assert_eq!(rule, FaultRule::on_any().drop_before());
         for typo in [r#"{"action": "dorp"}"#, r#"{"match": {"servcie": "s3"}, "action": "drop"}"#] {
-            assert!(serde_json::from_str::<Rule>(typo).is_err(), "{typo}");
+            assert!(serde_json::from_str::<FaultRule>(typo).is_err(), "{typo}");
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use tokio::sync::{OnceCell, watch};
 
 use crate::caller::Caller;
 use crate::classify::{Call, canonical_service};
-use crate::rule::{Action, Rule, When};
+use crate::rule::{Action, FaultRule, When};
 
 /// The number of requests that the log keeps. If there are more, the oldest are removed.
 pub const LOG_LIMIT: usize = 20_000;
@@ -34,7 +34,7 @@ pub struct RuleState {
     /// The id of the rule.
     pub id: RuleId,
     /// The rule.
-    pub rule: Rule,
+    pub rule: FaultRule,
     /// The number of requests that have matched since the rule was added.
     pub matched: u64,
     /// The number of requests that the rule has acted on.
@@ -286,7 +286,7 @@ impl ProxyState {
         })
     }
 
-    pub(crate) fn add_rule(&self, mut rule: Rule) -> RuleId {
+    pub(crate) fn add_rule(&self, mut rule: FaultRule) -> RuleId {
         let mut inner = lock(&self.inner);
         inner.last_rule_id += 1;
         let id = RuleId(inner.last_rule_id);

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use cdkd_fault_proxy::{FaultProxy, LOG_LIMIT, Outcome, Rule};
+use cdkd_fault_proxy::{FaultProxy, FaultRule, LOG_LIMIT, Outcome};
 use common::{Client, TIMEOUT, Upstream, json, s3, send};
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ fn the_log_is_bounded() {
     let upstream = Upstream::start();
     let proxy = FaultProxy::start(0, upstream.address, None).unwrap();
     // A rule answers the requests, because forwarding them would take longer.
-    proxy.rule(Rule::on_any().answer(400, "No", ""));
+    proxy.rule(FaultRule::on_any().answer(400, "No", ""));
     let mut client = Client::connect(&proxy);
     for _ in 0..LOG_LIMIT + 5 {
         client.send(s3("GET", "/b/k", "")).unwrap();

@@ -158,7 +158,7 @@ fn requests_that_are_not_aws_calls_are_forwarded_without_rules_and_counts() {
         b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok".to_vec()
     });
     let proxy = start(&upstream);
-    proxy.rule(cdkd_fault_proxy::Rule::on_any().drop_before());
+    proxy.rule(cdkd_fault_proxy::FaultRule::on_any().drop_before());
     let started = Instant::now();
     for path in ["/2018-06-01/runtime/invocation/next", "/_ministack/health"] {
         let response = send(&proxy, format!("GET {path} HTTP/1.1\r\nHost: h\r\n\r\n")).unwrap();

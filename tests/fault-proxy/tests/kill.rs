@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cdkd_fault_proxy::{FaultProxy, Outcome, Rule};
+use cdkd_fault_proxy::{FaultProxy, FaultRule, Outcome};
 use common::{TIMEOUT, Upstream, s3, send};
 
 /// Sends a PUT and prints the status or `closed`. A process that was killed prints nothing.
@@ -59,7 +59,7 @@ impl Drop for Caller {
 }
 
 #[track_caller]
-fn check(rule: Rule, forwarded_requests: usize) {
+fn check(rule: FaultRule, forwarded_requests: usize) {
     let upstream = Upstream::start();
     let proxy = FaultProxy::start(0, upstream.address, Some(std::process::id())).unwrap();
     proxy.rule(rule);
@@ -82,12 +82,12 @@ fn check(rule: Rule, forwarded_requests: usize) {
 
 #[test]
 fn kill_before_the_request_is_forwarded() {
-    check(Rule::on("s3", "PutObject").kill_before(), 0);
+    check(FaultRule::on("s3", "PutObject").kill_before(), 0);
 }
 
 #[test]
 fn kill_after_the_request_has_taken_effect() {
-    check(Rule::on("s3", "PutObject").kill_after(), 1);
+    check(FaultRule::on("s3", "PutObject").kill_after(), 1);
 }
 
 #[test]
@@ -95,8 +95,8 @@ fn kills_by_function_the_nth_time() {
     let upstream = Upstream::start();
     let proxy = FaultProxy::start(0, upstream.address, None).unwrap();
     proxy.set_emulator_pid(std::process::id());
-    proxy.rule(Rule::on("s3", "PutObject").function("cdkd-resolve").kill_before());
-    proxy.rule(Rule::on("s3", "PutObject").function("cdkd-provision").nth(2).kill_before());
+    proxy.rule(FaultRule::on("s3", "PutObject").function("cdkd-resolve").kill_before());
+    proxy.rule(FaultRule::on("s3", "PutObject").function("cdkd-provision").nth(2).kill_before());
     assert_eq!(Caller::start(&proxy).wait(), Ok("200".to_owned()));
     assert_eq!(Caller::start(&proxy).wait(), Err(9));
     assert_eq!(Caller::start(&proxy).wait(), Ok("200".to_owned()));
@@ -114,7 +114,7 @@ fn processes_that_do_not_descend_from_the_emulator_are_not_killed() {
     let upstream = Upstream::start();
     let mut emulator = start_childless_process();
     let proxy = FaultProxy::start(0, upstream.address, None).unwrap();
-    proxy.rule(Rule::on("s3", "PutObject").kill_before());
+    proxy.rule(FaultRule::on("s3", "PutObject").kill_before());
     // No process is killed before the process id of the emulator is set. Afterwards only its descendants are.
     assert_eq!(Caller::start(&proxy).wait(), Ok("closed".to_owned()));
     proxy.set_emulator_pid(emulator.id());
@@ -132,7 +132,7 @@ fn processes_that_do_not_descend_from_the_emulator_are_not_killed() {
 fn the_emulator_itself_is_not_killed() {
     let upstream = Upstream::start();
     let proxy = FaultProxy::start(0, upstream.address, Some(std::process::id())).unwrap();
-    proxy.rule(Rule::on("s3", "PutObject").kill_before());
+    proxy.rule(FaultRule::on("s3", "PutObject").kill_before());
     assert!(send(&proxy, s3("PUT", "/b/k", "x")).is_none());
     assert_eq!(proxy.log(0)[0].outcome, Outcome::KillRefused);
 }

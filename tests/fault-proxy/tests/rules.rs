@@ -6,7 +6,7 @@ mod common;
 
 use std::time::{Duration, Instant};
 
-use cdkd_fault_proxy::{FaultProxy, Outcome, Rule, When};
+use cdkd_fault_proxy::{FaultProxy, FaultRule, Outcome, When};
 use common::{Client, TIMEOUT, Upstream, json, s3, send, signed};
 
 fn start() -> (Upstream, FaultProxy) {
@@ -23,7 +23,7 @@ fn outcomes(proxy: &FaultProxy) -> Vec<Outcome> {
 fn requests_and_answers_are_delayed() {
     let (upstream, proxy) = start();
     let delay = Duration::from_millis(200);
-    let before = proxy.rule(Rule::on("s3", "PutObject").delay_before(delay));
+    let before = proxy.rule(FaultRule::on("s3", "PutObject").delay_before(delay));
     let mut client = Client::connect(&proxy);
     let started = Instant::now();
     client.write(s3("PUT", "/b/k", "x"));
@@ -34,7 +34,7 @@ fn requests_and_answers_are_delayed() {
     assert!(started.elapsed() >= delay);
 
     proxy.remove_rule(before);
-    proxy.rule(Rule::on("s3", "PutObject").delay_after(delay));
+    proxy.rule(FaultRule::on("s3", "PutObject").delay_after(delay));
     let started = Instant::now();
     client.write(s3("PUT", "/b/k", "x"));
     assert!(!client.receives_anything() || started.elapsed() >= delay);
@@ -46,7 +46,7 @@ fn requests_and_answers_are_delayed() {
 #[test]
 fn requests_are_held() {
     let (upstream, proxy) = start();
-    let hold = proxy.hold(Rule::on("s3", "PutObject").resource("state.json"), When::Before);
+    let hold = proxy.hold(FaultRule::on("s3", "PutObject").resource("state.json"), When::Before);
     let mut client = Client::connect(&proxy);
     client.write(s3("PUT", "/b/a/state.json", "x"));
     let waiting = hold.wait_until_held(TIMEOUT).unwrap();
@@ -68,7 +68,7 @@ fn requests_are_held() {
 #[test]
 fn answers_are_held() {
     let (upstream, proxy) = start();
-    let hold = proxy.hold(Rule::on("s3", "PutObject"), When::After);
+    let hold = proxy.hold(FaultRule::on("s3", "PutObject"), When::After);
     let mut client = Client::connect(&proxy);
     client.write(s3("PUT", "/b/k", "x"));
     hold.wait_until_held(TIMEOUT).unwrap();
@@ -82,7 +82,7 @@ fn answers_are_held() {
 #[test]
 fn waiting_for_a_held_request_times_out() {
     let (_upstream, proxy) = start();
-    let hold = proxy.hold(Rule::on("s3", "*"), When::Before);
+    let hold = proxy.hold(FaultRule::on("s3", "*"), When::Before);
     let error = hold.wait_until_held(Duration::from_millis(10)).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
 }
@@ -90,7 +90,7 @@ fn waiting_for_a_held_request_times_out() {
 #[test]
 fn a_held_request_is_forwarded_even_if_its_caller_has_died() {
     let (upstream, proxy) = start();
-    let hold = proxy.hold(Rule::on("s3", "PutObject"), When::Before);
+    let hold = proxy.hold(FaultRule::on("s3", "PutObject"), When::Before);
     let mut client = Client::connect(&proxy);
     client.write(s3("PUT", "/b/k", "late"));
     hold.wait_until_held(TIMEOUT).unwrap();
@@ -104,7 +104,7 @@ fn a_held_request_is_forwarded_even_if_its_caller_has_died() {
 #[test]
 fn removing_a_rule_resumes_the_requests_that_it_holds() {
     let (_upstream, proxy) = start();
-    let hold = proxy.hold(Rule::on("s3", "*"), When::Before);
+    let hold = proxy.hold(FaultRule::on("s3", "*"), When::Before);
     let mut client = Client::connect(&proxy);
     client.write(s3("GET", "/b/k", ""));
     hold.wait_until_held(TIMEOUT).unwrap();
@@ -116,12 +116,12 @@ fn removing_a_rule_resumes_the_requests_that_it_holds() {
 #[test]
 fn connections_are_dropped_before_and_after_forwarding() {
     let (upstream, proxy) = start();
-    let before = proxy.rule(Rule::on("s3", "PutObject").drop_before());
+    let before = proxy.rule(FaultRule::on("s3", "PutObject").drop_before());
     assert!(send(&proxy, s3("PUT", "/b/k", "x")).is_none());
     assert_eq!(upstream.received().len(), 0);
     proxy.remove_rule(before);
 
-    proxy.rule(Rule::on("s3", "PutObject").drop_after());
+    proxy.rule(FaultRule::on("s3", "PutObject").drop_after());
     assert!(send(&proxy, s3("PUT", "/b/k", "x")).is_none());
     assert_eq!(upstream.received().len(), 1);
 
@@ -133,16 +133,16 @@ fn connections_are_dropped_before_and_after_forwarding() {
 #[test]
 fn error_answers_have_the_form_of_the_protocol() {
     let (upstream, proxy) = start();
-    proxy.rule(Rule::on("s3", "PutObject").conditional_conflict());
-    proxy.rule(Rule::on("s3", "HeadObject").answer(404, "NotFound", ""));
-    proxy.rule(Rule::on("s3", "GetObject").answer(400, "X", "<&>"));
-    proxy.rule(Rule::on("cloudcontrol", "*").throttle());
-    proxy.rule(Rule::on("sqs", "*").answer(400, "AWS.SimpleQueueService.NonExistentQueue", "none"));
-    proxy.rule(Rule::on("sts", "*").answer(503, "ServiceUnavailable", "a < b"));
-    proxy.rule(Rule::on("ec2", "*").answer(503, "RequestLimitExceeded", "wait"));
-    proxy.rule(Rule::on("lambda", "*").answer(429, "TooManyRequestsException", "Rate Exceeded."));
-    proxy.rule(Rule::on("cloudwatch", "*").answer(500, "InternalServiceFault", "no"));
-    proxy.rule(Rule::on("registry", "*").answer(404, "MANIFEST_UNKNOWN", "no"));
+    proxy.rule(FaultRule::on("s3", "PutObject").conditional_conflict());
+    proxy.rule(FaultRule::on("s3", "HeadObject").answer(404, "NotFound", ""));
+    proxy.rule(FaultRule::on("s3", "GetObject").answer(400, "X", "<&>"));
+    proxy.rule(FaultRule::on("cloudcontrol", "*").throttle());
+    proxy.rule(FaultRule::on("sqs", "*").answer(400, "AWS.SimpleQueueService.NonExistentQueue", "none"));
+    proxy.rule(FaultRule::on("sts", "*").answer(503, "ServiceUnavailable", "a < b"));
+    proxy.rule(FaultRule::on("ec2", "*").answer(503, "RequestLimitExceeded", "wait"));
+    proxy.rule(FaultRule::on("lambda", "*").answer(429, "TooManyRequestsException", "Rate Exceeded."));
+    proxy.rule(FaultRule::on("cloudwatch", "*").answer(500, "InternalServiceFault", "no"));
+    proxy.rule(FaultRule::on("registry", "*").answer(404, "MANIFEST_UNKNOWN", "no"));
     let mut client = Client::connect(&proxy);
 
     let response = client.send(s3("PUT", "/b/k", "x")).unwrap();
@@ -211,7 +211,7 @@ fn error_answers_have_the_form_of_the_protocol() {
 #[test]
 fn a_caller_that_is_still_sending_gets_the_error_answer() {
     let (upstream, proxy) = start();
-    proxy.rule(Rule::on("s3", "PutObject").slow_down());
+    proxy.rule(FaultRule::on("s3", "PutObject").slow_down());
     let body = "x".repeat(8 * 1024 * 1024);
     let mut client = Client::connect(&proxy);
     assert_eq!(client.send(s3("PUT", "/b/k", &body)).unwrap().status(), 503);
@@ -229,7 +229,7 @@ fn a_caller_that_is_still_sending_gets_the_error_answer() {
 #[test]
 fn an_error_answer_can_follow_a_request_that_took_effect() {
     let (upstream, proxy) = start();
-    proxy.rule(Rule::on("s3", "PutObject").answer_after(500, "InternalError", "?"));
+    proxy.rule(FaultRule::on("s3", "PutObject").answer_after(500, "InternalError", "?"));
     assert_eq!(send(&proxy, s3("PUT", "/b/k", "x")).unwrap().status(), 500);
     assert_eq!(upstream.received().len(), 1);
 }
@@ -242,20 +242,20 @@ fn rules_act_on_the_nth_request_and_a_number_of_times() {
         let mut status = || client.send(s3("PUT", "/b/k", "x")).unwrap().status();
         (0..count).map(|_| status()).collect::<Vec<_>>()
     };
-    let rule = proxy.rule(Rule::on("s3", "PutObject").nth(3).slow_down());
+    let rule = proxy.rule(FaultRule::on("s3", "PutObject").nth(3).slow_down());
     assert_eq!(statuses(&proxy, 4), [200, 200, 503, 200]);
     assert_eq!(proxy.fired(rule), 1);
     assert_eq!(proxy.rules()[0].matched, 4);
     proxy.clear_rules();
     // Counting begins when the rule is added.
-    proxy.rule(Rule::on("s3", "PutObject").nth(2).times(2).slow_down());
+    proxy.rule(FaultRule::on("s3", "PutObject").nth(2).times(2).slow_down());
     assert_eq!(statuses(&proxy, 4), [200, 503, 503, 200]);
     proxy.clear_rules();
-    proxy.rule(Rule::on("s3", "PutObject").times(1).slow_down());
+    proxy.rule(FaultRule::on("s3", "PutObject").times(1).slow_down());
     assert_eq!(statuses(&proxy, 2), [503, 200]);
     // Requests that do not match are not counted.
     proxy.clear_rules();
-    proxy.rule(Rule::on("s3", "PutObject").resource("*/k").nth(2).slow_down());
+    proxy.rule(FaultRule::on("s3", "PutObject").resource("*/k").nth(2).slow_down());
     send(&proxy, s3("PUT", "/b/kk", "x")).unwrap();
     send(&proxy, s3("GET", "/b/k", "")).unwrap();
     assert_eq!(statuses(&proxy, 2), [200, 503]);
@@ -264,8 +264,8 @@ fn rules_act_on_the_nth_request_and_a_number_of_times() {
 #[test]
 fn rules_match_text_in_the_body() {
     let (upstream, proxy) = start();
-    proxy.rule(Rule::on("s3", "PutObject").body("needle").slow_down());
-    proxy.rule(Rule::on("cloudcontrol", "CreateResource").body("MyQueue").slow_down());
+    proxy.rule(FaultRule::on("s3", "PutObject").body("needle").slow_down());
+    proxy.rule(FaultRule::on("cloudcontrol", "CreateResource").body("MyQueue").slow_down());
     assert_eq!(send(&proxy, s3("PUT", "/b/k", "hay needle hay")).unwrap().status(), 503);
     assert_eq!(send(&proxy, s3("PUT", "/b/k", "hay")).unwrap().status(), 200);
     let create = |name: &str| {
@@ -288,9 +288,9 @@ fn several_rules_act_on_the_same_request_in_order() {
     let (upstream, proxy) = start();
     let delay = Duration::from_millis(100);
     let rules = [
-        proxy.rule(Rule::on("s3", "*").delay_before(delay)),
-        proxy.rule(Rule::on("s3", "*").delay_after(delay)),
-        proxy.rule(Rule::on("s3", "*").drop_after()),
+        proxy.rule(FaultRule::on("s3", "*").delay_before(delay)),
+        proxy.rule(FaultRule::on("s3", "*").delay_after(delay)),
+        proxy.rule(FaultRule::on("s3", "*").drop_after()),
     ];
     let started = Instant::now();
     assert!(send(&proxy, s3("PUT", "/b/k", "x")).is_none());

@@ -1,7 +1,7 @@
 //! cdkd changes and deletes only what the stack owns.
 
 use cdkd_e2e::{Gate, QUEUE, Stack, World, world, world_of_cloud_control};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, Query};
 use serde_json::json;
 
@@ -174,7 +174,7 @@ fn two_runs_do_not_both_get_an_inline_policy() {
     let app = |name: &str, action: &str| Stack::with(name, &json!({ "Grants": policy(role, action) }));
     std::thread::scope(|scope| {
         // The first run has found the name free, and has not written yet.
-        let write = Gate::new(&world, Rule::on("iam", "PutRolePolicy"), When::Before);
+        let write = Gate::new(&world, FaultRule::on("iam", "PutRolePolicy"), When::Before);
         scope.spawn(|| world.deploy(app("ClaimFirst", SEND)));
         write.wait();
         check_collision(&world.try_deploy(app("ClaimSecond", RECEIVE)));

@@ -1,7 +1,7 @@
 //! `rolledBack` means as before. Otherwise the outcome is `failed`, and the next deploy repairs the stack.
 
 use cdkd_e2e::{Stack, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ fn an_update_that_cannot_be_undone_is_failed_and_the_old_template_repairs_it() {
     {
         let _refusals = [("iam", "UpdateAssumeRolePolicy"), ("cloudcontrol", "UpdateResource")].map(
             |(service, action)| {
-                world.rule(Rule::on(service, action).body("lambda.amazonaws.com").answer(
+                world.rule(FaultRule::on(service, action).body("lambda.amazonaws.com").answer(
                     400,
                     "InvalidInput",
                     "not today",

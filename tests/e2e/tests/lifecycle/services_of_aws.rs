@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cdkd_e2e::{Stack, World, setting, world};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
@@ -180,7 +180,7 @@ fn a_queue_is_made_again_after_its_name_is_free_and_a_full_rule_gets_other_targe
 fn p18_p29_a_new_role_is_waited_for_by_its_policies_and_by_an_instance() {
     let world = world();
     let unknown =
-        world.rule(Rule::on("iam", "AttachRolePolicy").times(2).answer(404, "NoSuchEntity", "not yet"));
+        world.rule(FaultRule::on("iam", "AttachRolePolicy").times(2).answer(404, "NoSuchEntity", "not yet"));
     let mark = world.mark();
     let role = json!({ "AssumeRolePolicyDocument": trust("ec2"), "ManagedPolicyArns": ["arn:aws:iam::aws:policy/ReadOnlyAccess"] });
     world.deploy(Stack::with("Started", &json!({

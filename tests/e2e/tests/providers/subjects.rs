@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use cdkd_e2e::{Handler, PARAMETER, World, setting, success};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Archive, Json, Query, Xml};
 use serde_json::{Value, json};
 
@@ -132,7 +132,7 @@ impl<const IN_CODE: bool> Subject for Function<IN_CODE> {
 
     /// Lambda takes the update, and then refuses to say whether it is live.
     fn failing(&self, world: &World, _: &str, value: u32) -> Value {
-        world.aws.fault_proxy().rule(Rule::on("lambda", "GetFunction").nth(1).answer(
+        world.aws.fault_proxy().rule(FaultRule::on("lambda", "GetFunction").nth(1).answer(
             400,
             "InvalidParameterValueException",
             "not today",
@@ -225,7 +225,7 @@ impl Subject for Cluster {
 
     fn failing(&self, world: &World, stack: &str, value: u32) -> Value {
         let action = if self.things(world, stack).is_empty() { "CreateStack" } else { "UpdateStack" };
-        world.aws.fault_proxy().rule(Rule::on(Self::SERVICE, action).nth(1).answer(
+        world.aws.fault_proxy().rule(FaultRule::on(Self::SERVICE, action).nth(1).answer(
             400,
             "ValidationError",
             "not today",
