@@ -35,7 +35,7 @@ Parameters:
     Type: String
     Default: ""
     Description: >-
-      Prefix of the keys of these files, with a trailing slash. Every release needs a new prefix, because CloudFormation
+      Prefix of the keys of these files, with a trailing slash. Every version of cdkd needs a new prefix, because CloudFormation
       updates a function only if the key of its code changes
     AllowedPattern: "^$|^.*/$"
   Architecture:
@@ -131,7 +131,7 @@ Parameters:
     AllowedValues: ["on", "off"]
     Description: >-
       Whether cdkd calls services directly for types whose handlers in Cloud Control wait for up to two minutes, such as
-      roles, queues and rules; off means that Cloud Control creates all that it supports
+      roles, queues and EventBridge rules; off means that Cloud Control creates all that it supports
   Macros:
     Type: CommaDelimitedList
     Default: ""
@@ -2085,7 +2085,7 @@ Resources:
       Principal: events.amazonaws.com
       SourceArn: !GetAtt SweepRule.Arn
 
-  # The rule above misses an execution if its event is lost or all tries to handle the event fail. This rule names no
+  # The EventBridge rule above misses an execution if its event is lost or all tries to handle the event fail. This rule names no
   # execution, so the function looks at all locks.
   SweepScheduleRule:
     Type: AWS::Events::Rule
@@ -2124,7 +2124,7 @@ Resources:
       Targets:
         - Id: save-state
           Arn: !GetAtt SaveStateFunction.Arn
-          # Only the ARN is passed on, as by the rule cdkd-sweep.
+          # Only the ARN is passed on, as by the EventBridge rule cdkd-sweep.
           InputTransformer:
             InputPathsMap:
               execution: $.detail.executionArn

@@ -36,6 +36,7 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         return Ok(run.clone().into());
     }
     let unlocked = Run { dry_run: true, ..run.clone() };
+    // `is_busy` has just found no journal, so none has to be read.
     let without_journals: Vec<StackRef> =
         stacks.iter().map(|stack| stack.clone().with_journal(NO_JOURNAL)).collect();
     let view = View::ahead_of_run(invocation, &unlocked, config.deploy()?);
@@ -50,7 +51,7 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
         || survey::verdict(invocation, &view, &plan, Timing::Ahead).await?.check().is_err()
         || is_busy(invocation, &keys).await?
     {
-        // A run asks CloudFormation for its exports only once (rule E14).
+        // A run asks CloudFormation for its exports only once (requirement E14).
         return Ok(view.keep_foreign_exports(run.clone()).await?.into());
     }
     let run = documents.write(&unchanged).await?;
@@ -64,7 +65,8 @@ async fn try_check(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> R
 async fn is_busy(invocation: &Invocation, keys: &[RecordKey]) -> Result<bool> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
-    let [line, journals] = [Position::folder(&settings.prefix), RecordKey::journals(&settings.prefix)];
+    let line = Position::folder(&settings.prefix);
+    let journals = RecordKey::journals(&settings.prefix);
     // Each lock is looked for by itself, because a listing of all stacks grows with the account.
     let places: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
     let locks = each(&places, |place| store.is_listed(&settings.state_bucket, place));

@@ -8,10 +8,10 @@ use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
-use cdkd_core::references::export_state::ReleasedExports;
+use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::documents::release::Release;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::queue::order::id;
@@ -49,7 +49,7 @@ impl From<Run> for PrepareResponse {
     }
 }
 
-/// Plans and judges a deploy. Writes only to the runs bucket.
+/// Plans and judges a deploy, and adds it to the log. It changes no record.
 pub(crate) async fn deploy(
     invocation: &Invocation,
     run: &Run,
@@ -59,10 +59,12 @@ pub(crate) async fn deploy(
     let view = View::ahead_of_run(invocation, run, config.deploy()?);
     let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await?;
     let unchanged = Box::pin(find_unchanged(invocation, run, &plan, stacks)).await;
+    // The time is taken before the verdict reads the alarms, so that no alarm falls between that check and
+    // the watch.
     let watched_since = plan.watches_alarms().then(settings::now);
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
-    let release = Release::of(&plan)?;
+    let summary = DeploySummary::of(&plan)?;
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
@@ -74,14 +76,15 @@ pub(crate) async fn deploy(
         moves: plan.moves.decided,
         watched_since,
         locks: invocation.runs.documents(run).known_locks(),
-        ..Prepared::new(&run.execution, &plan.released, prepared)
+        ..Prepared::new(&run.execution, &plan.dropped, prepared)
     };
     let documents = invocation.runs.documents(&known);
     let listed = async {
         if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&unchanged).await }
     };
-    let logged = invocation.state.log_release(release.as_ref());
+    let logged = invocation.state.log_deploy(summary.as_ref());
     let (mut run, listed, ()) = futures::try_join!(documents.write(&prepared), listed, logged)?;
+    // Each of the two writes has added only its own digest to the run.
     run.documents.extend(listed.documents);
     Ok(PrepareResponse {
         run,
@@ -115,6 +118,7 @@ pub(crate) async fn find_unchanged(
             .lookups
             .evaluate(&given.region, &stack.stack.lookups, || idle_commit(stack, planned))
             .await;
+        // A stack whose assets could not be published needs its turn, because that reports the error.
         let idle =
             if given.documents.contains_key(UnpublishedAssets::NAME) { None } else { idle.ok().flatten() };
         if certainty.add(stack, planned, idle.is_some()) {
@@ -151,12 +155,13 @@ pub(crate) async fn destroy(
             Error::collect(each(&entered, |(session, stack)| Participant::open(session, stack, None)).await)?;
         let mut parts: Vec<_> =
             participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
+        // CloudFormation has imported these stacks, so their importers must not stop the run.
         if task.hand_over {
             for part in &mut parts {
                 part.takes = ExportLoss::Nothing;
             }
         }
-        let handshake = Handshake::new(parts, keys.iter().cloned(), ReleasedExports::new());
+        let handshake = Handshake::new(parts, keys.iter().cloned(), DroppedExports::new());
         drive(&HandshakeEffects::new(invocation, participants), handshake).await
     });
     let of = results
@@ -164,7 +169,7 @@ pub(crate) async fn destroy(
         .into_iter()
         .map(|result| PreparedStack { warnings: result.warnings, ..PreparedStack::default() });
     let prepared =
-        Prepared::new(&run.execution, &ReleasedExports::new(), keys.iter().map(id).zip(of).collect());
+        Prepared::new(&run.execution, &DroppedExports::new(), keys.iter().map(id).zip(of).collect());
     let documents = invocation.runs.documents(run);
     let count = Some(moves.len()).filter(|count| *count > 0);
     let run = documents.write(&Prepared { locks: documents.known_locks(), moves, ..prepared }).await?;

@@ -261,7 +261,7 @@ impl Client {
         Ok(())
     }
 
-    /// Reads an object. S3 may not find a new one at first, although it lists it (rule L17).
+    /// Reads an object. S3 may not find a new one at first, although it lists it (requirement L17).
     pub(crate) async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
         let read = || self.object_of(&storage.s3, &storage.bucket, key);
         match read().await? {
@@ -343,7 +343,7 @@ fn of_listing(
         let record = records.get(&key.state(prefix));
         let lock = records.get(&key.lock(prefix));
         let changed = record.or(lock).copied().unwrap_or_default();
-        // Earlier releases of cdkd write neither a history nor a failure marker. For their stacks, a deploy has failed if the
+        // Earlier versions of cdkd write neither a history nor a failure marker. For their stacks, a deploy has failed if the
         // attempted template is not older than the record.
         let attempted =
             if histories.contains_key(&key) { None } else { templates.get(&key.attempted_template(prefix)) };

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use cdkd_e2e::{Gate, World, world, world_of_cloud_control};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, REGION, workspace};
 use http::Method;
 use serde_json::{Map, Value, json};
@@ -80,7 +80,8 @@ fn p33_new_code_goes_live_and_the_version_of_an_unchanged_function_moves() {
         );
     }
 
-    // The table is replaced. The function changes through a reference, so CDK gives the version no other logical id (rule P36).
+    // The table is replaced. The function changes through a reference, so CDK gives the version no other
+    // logical id (requirement P36).
     cdkdctl(&world, "deploy alias/6").shows("deployed");
     let table = world.aws.api().invoke(&output(&world, "Alias", "Live"), &json!({ "ask": "table" })).unwrap();
     assert_eq!(table, "alias-sales");
@@ -161,7 +162,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     let live = |stack: &str| ["Name", "Live", "Version", "Id"].map(|name| output(&world, stack, name));
     let before = live("First");
     let arn = world.physical_id("RenamedReader", "Value93F46A83");
-    let check = |step: u32, (old, new): (&str, &str), file: &str| {
+    let check = |step: u32, old: &str, new: &str, file: &str| {
         assert_eq!(
             (live(new), world.physical_id("RenamedReader", "Value93F46A83")),
             (before.clone(), arn.clone())
@@ -193,13 +194,13 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
         .shows("is retired, and stays for RenamedReader");
     run(world.aws.api(), &["destroy", "Second", "--yes"]).refuses("RenamedReader");
     cdkdctl(&world, &format!("deploy renamed-stack/2 --moves {file} --refuse-data-loss")).shows("deployed");
-    check(2, ("First", "Second"), &file);
+    check(2, "First", "Second", &file);
 
     // One entry renames the whole stack. The run is stopped when the resources have arrived.
     resources["Second"] = json!("Third");
     let file = mapping(&world, &resources);
     let stopped_rename = || {
-        let writes = Rule::on("s3", "PutObject").resource("cdkd/Third/us-east-1/state.json");
+        let writes = FaultRule::on("s3", "PutObject").resource("cdkd/Third/us-east-1/state.json");
         let gate = Gate::new(&world, writes, When::After);
         let assembly = world.aws.upload_assembly_zip(CASES.join("renamed-stack/3")).unwrap();
         let input = json!({ "assembly": assembly, "moveResources": { "resources": resources } });
@@ -217,7 +218,7 @@ fn p33_a_stack_is_renamed_in_one_deploy() {
     assert!(live("Second") == before && world.aws.record("Third").unwrap().is_none());
     stopped_rename();
     cdkdctl(&world, &format!("deploy renamed-stack/3 --moves {file} --wait-in-line 120")).shows("deployed");
-    check(3, ("Second", "Third"), &file);
+    check(3, "Second", "Third", &file);
     world.destroy_all(&["Third", "RenamedReader"]);
     assert!(world.aws.api().table(&before[0]).unwrap().is_none());
 }

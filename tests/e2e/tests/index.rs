@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::PATIENCE;
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, LocalAws, Options};
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
         send(stack);
     }
     api.put_object(bucket, &place("Earlier"), &record("Earlier", "other", "x")).unwrap();
-    aws.fault_proxy().rule(Rule::on("s3", "PutObject").resource("*/exports.json").nth(2).answer(
+    aws.fault_proxy().rule(FaultRule::on("s3", "PutObject").resource("*/exports.json").nth(2).answer(
         403,
         "AccessDenied",
         "Denied",
@@ -89,7 +89,7 @@ fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
 }
 
 /// Another tool writes a record, changes it and deletes it, and the index follows. What the function itself
-/// writes does not invoke it again (rule F4).
+/// writes does not invoke it again (requirement F4).
 #[test]
 fn f4_the_index_follows_the_records() {
     let aws = LocalAws::start(&Options::default()).unwrap();
@@ -126,7 +126,7 @@ fn f4_the_index_follows_the_records() {
     let again = api.invoke("cdkd-rebuild-index", &json!({ "all": true })).unwrap();
     assert_eq!(again["rebuilt"][0]["changed"], false);
 
-    // An index of a newer version is refused with an error, and never overwritten (rule E11).
+    // An index of a newer version is refused with an error, and never overwritten (requirement E11).
     let newer = br#"{"indexVersion":99,"region":"us-east-1","exports":{}}"#;
     api.put_object(bucket, INDEX, newer).unwrap();
     let refused = api.invoke("cdkd-rebuild-index", &json!({ "all": true })).unwrap_err();
@@ -157,7 +157,7 @@ fn references(aws: &LocalAws) -> Value {
 
 /// A batch has events twice, late and out of order, for records that are deleted or broken, and for what the
 /// function has written itself. Both documents end up right, and the answer names the one message that failed
-/// (rules F4, E21).
+/// (requirements F4, E21).
 #[test]
 fn f4_a_batch_ends_right_whatever_is_in_it() {
     let aws = LocalAws::start(&Options::default()).unwrap();
@@ -198,7 +198,7 @@ fn f4_a_batch_ends_right_whatever_is_in_it() {
     send(&all);
     assert_eq!([INDEX, REFERENCES].map(|key| api.object_etag(bucket, key).unwrap()), before);
 
-    // An index of a newer version is not overwritten, but the other document is still updated (rule E11).
+    // An index of a newer version is not overwritten, but the other document is still updated (requirement E11).
     api.put_object(bucket, INDEX, br#"{"indexVersion":99,"region":"us-east-1","exports":{}}"#).unwrap();
     api.delete_object(bucket, &place("B")).unwrap();
     assert_eq!(send(&keys(&["B"])), json!({"batchItemFailures": [{"itemIdentifier": "0"}]}));
@@ -254,7 +254,7 @@ fn waiting(aws: &LocalAws, queue: &str) -> u64 {
 
 /// Lambda refuses invocations while another one uses all of the function's concurrency. A refused message
 /// comes again when it is visible again, and all are handled. After five refusals it is a dead letter.
-/// Nothing is lost with it, because both documents can be made again from the records (rule F4).
+/// Nothing is lost with it, because both documents can be made again from the records (requirement F4).
 #[test]
 fn f4_throttling_loses_no_event() {
     const QUEUE: &str = "cdkd-index-events";
@@ -280,7 +280,7 @@ fn f4_throttling_loses_no_event() {
     };
     // Holds one invocation and writes records meanwhile. The invocation continues when `enough` returns true.
     let during = |generation: &str, enough: &dyn Fn() -> bool| {
-        let mine = Rule::on("s3", "GetObject").function("cdkd-rebuild-index").resource("*/Standing/*");
+        let mine = FaultRule::on("s3", "GetObject").function("cdkd-rebuild-index").resource("*/Standing/*");
         let gate = aws.fault_proxy().hold(mine.nth(1), When::Before);
         std::thread::scope(|scope| {
             // Lambda may refuse this invocation too.
@@ -305,7 +305,7 @@ fn f4_throttling_loses_no_event() {
                 !index(&aws).is_some_and(|index| index.to_string().contains(&format!("\"{generation}\""))),
                 "nothing was handled"
             );
-            gate.release();
+            gate.resume();
             standing.join().unwrap();
         });
         aws.fault_proxy().remove_rule(gate.rule());
@@ -339,7 +339,7 @@ fn e10_a_409_on_the_index_is_another_read() {
     for stack in ["A", "B"] {
         api.put_object(bucket, &place(stack), &record(stack, &format!("x-{stack}"), "1")).unwrap();
     }
-    let writes = || Rule::on("s3", "PutObject").resource("*/exports.json");
+    let writes = || FaultRule::on("s3", "PutObject").resource("*/exports.json");
     let undecided = proxy.rule(writes().nth(1).conditional_conflict());
     let gate = proxy.hold(writes().nth(2), When::Before);
     let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();
@@ -348,7 +348,7 @@ fn e10_a_409_on_the_index_is_another_read() {
         let late = scope.spawn(|| send("A"));
         gate.wait_until_held(PATIENCE).unwrap();
         assert_eq!(send("B"), handled);
-        gate.release();
+        gate.resume();
         assert_eq!(late.join().unwrap(), handled);
     });
     let exports = index(&aws).unwrap();

@@ -239,7 +239,7 @@ fn a_record_that_cannot_be_used_refuses_and_stays_as_it_is() {
         assert_eq!(world.cloud_control(mark), 0);
         world.check_put_down("Unusable");
     }
-    // This record would make every later scan for consumers fail (rule E21).
+    // This record would make every later scan for consumers fail (requirement E21).
     api.delete_object(world.aws.state_bucket(), "cdkd/Unusable/us-east-1/state.json").unwrap();
 }
 
@@ -300,14 +300,14 @@ fn l8_one_put_replaces_a_record_and_readers_see_the_last_good_outputs() {
     world.deploy(stack("one"));
     let mark = world.mark();
     let gate = world.aws.fault_proxy().hold(
-        cdkd_fault_proxy::Rule::on("s3", "PutObject").resource("*/Readers/us-east-1/state.json"),
+        cdkd_fault_proxy::FaultRule::on("s3", "PutObject").resource("*/Readers/us-east-1/state.json"),
         cdkd_fault_proxy::When::Before,
     );
     let assembly = world.upload(&stack("two").into());
     let execution = world.aws.api().start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
     assert_eq!(world.record("Readers")["outputs"]["Value"], "one", "readers see the last good outputs");
-    gate.release();
+    gate.resume();
     let rule = gate.rule();
     assert!(world.aws.api().wait(&execution).unwrap().succeeded());
     world.aws.fault_proxy().remove_rule(rule);

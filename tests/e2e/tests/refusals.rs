@@ -5,7 +5,7 @@
 mod in_memory;
 
 use cdkd_e2e::{App, PATIENCE, Stack, World, refused_before_any_write, refused_with_hint, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{ACCOUNT, Archive, FUNCTIONS, REGION};
 use serde_json::{Value, json};
 
@@ -121,7 +121,7 @@ fn s17_s21_a_secret_in_plain_text_is_refused_and_rests_nowhere() {
     );
     assert!(!cause.to_string().contains(secret));
     assert_eq!(world.find(secret), [""; 0]);
-    // Rule S21: a run that only publishes assets needs no parameters, and refuses this one all the same.
+    // Requirement S21: a run that only publishes assets needs no parameters, and refuses this one all the same.
     let input = json!({
         "parameters": { "Secretive": { "Password": secret } }, "options": { "publishOnly": true },
     });
@@ -358,7 +358,7 @@ fn l6_a_running_execution_keeps_its_stack() {
     let gate = world
         .aws
         .fault_proxy()
-        .hold(Rule::on("cloudcontrol", "CreateResource").body("RunningLock"), When::Before);
+        .hold(FaultRule::on("cloudcontrol", "CreateResource").body("RunningLock"), When::Before);
     let assembly = world.upload(&Stack::with("RunningLock", &parameter()).into());
     let first = api.start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
@@ -376,7 +376,7 @@ fn l6_a_running_execution_keeps_its_stack() {
     let unlock = json!({ "action": "unlock", "stack": "RunningLock", "region": "us-east-1" });
     let error = api.invoke("cdkd-save-state", &unlock).unwrap_err();
     assert_eq!(error.code(), Some("StackLocked"), "a person does not break the lock of what runs");
-    gate.release();
+    gate.resume();
     let rule = gate.rule();
     assert!(api.wait(&first).unwrap().succeeded());
     world.aws.fault_proxy().remove_rule(rule);
@@ -389,7 +389,7 @@ fn one_run_waits_for_anothers_lock_as_long_as_it_is_told_to() {
     let gate = world
         .aws
         .fault_proxy()
-        .hold(Rule::on("cloudcontrol", "CreateResource").body("Patient"), When::Before);
+        .hold(FaultRule::on("cloudcontrol", "CreateResource").body("Patient"), When::Before);
     let assembly = world.upload(&Stack::with("Patient", &parameter()).into());
     let first = api.start_execution("cdkd-deploy", &json!({ "assembly": assembly })).unwrap();
     gate.wait_until_held(PATIENCE).unwrap();
@@ -397,7 +397,7 @@ fn one_run_waits_for_anothers_lock_as_long_as_it_is_told_to() {
     let second = api.start_execution("cdkd-deploy", &waits).unwrap();
     crate::locks::wait_for_line(&world, &[&second]);
     assert_eq!(api.describe_execution(&second).unwrap().status, "RUNNING");
-    gate.release();
+    gate.resume();
     let rule = gate.rule();
     assert!(api.wait(&first).unwrap().succeeded());
     let outcome = api.wait(&second).unwrap();

@@ -73,7 +73,7 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
 }
 
 #[test]
-fn a_retained_queue_returns_with_the_properties_of_the_release() {
+fn a_retained_queue_returns_with_the_properties_of_the_deploy() {
     let world = world();
     let with = |properties: Value| {
         let queue = retained(json!({ "Type": QUEUE, "Properties": properties }));
@@ -283,7 +283,8 @@ fn a_retained_table_that_todays_value_of_a_parameter_does_not_fit_refuses_the_ro
     assert_eq!(world.physical_id("RestoredUnfit", "T"), first);
 }
 
-/// Takes out of the state bucket what releases before the log did not write: the log, the origins, and the lists of resources.
+/// Takes out of the state bucket what versions of cdkd before the log did not write: the log, the origins,
+/// and the lists of resources.
 fn store_as_before_the_log(world: &World) {
     let api = world.aws.api();
     let bucket = world.aws.state_bucket();
@@ -310,7 +311,7 @@ fn store_as_before_the_log(world: &World) {
 }
 
 #[test]
-fn a_release_from_before_the_log_comes_back_where_that_is_certain() {
+fn a_deploy_from_before_the_log_comes_back_where_that_is_certain() {
     let world = world();
     let api = world.aws.api();
     let app = |value: &str, key: &str, mut resources: Value| {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
 use cdkd_e2e::{App, Gate, PARAMETER, QUEUE, Run, Stack, World, import, says, setting, world};
-use cdkd_fault_proxy::{Rule, When};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -53,8 +53,8 @@ fn revision_key(world: &World, stack: &str) -> String {
     format!("cdkd-templates/cdkd/{stack}/us-east-1/revisions/{}.json", digest.as_str().unwrap())
 }
 
-/// Stores a stack as releases without revisions have: with a template beside each record.
-fn as_of_an_earlier_release(world: &World, stack: &str, templates: &[(&str, &Value)]) {
+/// Stores a stack as versions of cdkd without revisions have: with a template beside each record.
+fn as_of_an_earlier_version(world: &World, stack: &str, templates: &[(&str, &Value)]) {
     world.aws.api().delete_object(world.aws.state_bucket(), &revision_key(world, stack)).unwrap();
     for (name, template) in templates {
         put(world, &format!("cdkd-templates/cdkd/{name}/us-east-1/template.json"), template);
@@ -82,7 +82,7 @@ fn e50_no_revision_undoes_what_the_command_line_tool_has_deployed() {
     };
     overwrite(&world, "Over", |record| record["resources"]["Tool"] = row.clone());
     check("RevisionMismatch");
-    as_of_an_earlier_release(&world, "Over", &[("Over", &template)]);
+    as_of_an_earlier_version(&world, "Over", &[("Over", &template)]);
     check("RevisionMismatch");
     overwrite(&world, "Over", |record| record["version"] = json!(16));
     adopt(&world, &["Over"]).output();
@@ -110,7 +110,7 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
     // This write publishes the stack, and comes before its deletes.
     let gate = Gate::new(
         &world,
-        Rule::on("s3", "PutObject").resource("*/Halted/us-east-1/state.json").body("leftOver"),
+        FaultRule::on("s3", "PutObject").resource("*/Halted/us-east-1/state.json").body("leftOver"),
         When::After,
     );
     let execution = world.start_deploy(user("second", json!({ "New": named("halted-new") })), json!({}));
@@ -137,7 +137,7 @@ fn e50_a_deploy_that_is_stopped_after_it_has_published_is_the_one_that_follows()
 }
 
 #[test]
-fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
+fn stacks_of_an_earlier_version_follow_and_are_redeployed_and_released() {
     let world = world();
     let child = json!({ "Resources": { "P": setting(&import("Base-arn")) } });
     let root = json!({ "Resources": { "Child": nested("child.json", &json!({})) } });
@@ -145,7 +145,7 @@ fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
     world.deploy(app.file("child.json", child.to_string().as_bytes()));
     let revision = revision_key(&world, "Elder");
     let downgrade =
-        || as_of_an_earlier_release(&world, "Elder", &[("Elder", &root), ("Elder~Child", &child)]);
+        || as_of_an_earlier_version(&world, "Elder", &[("Elder", &root), ("Elder~Child", &child)]);
 
     downgrade();
     follow(&world, queue("Base", "base-two")).output();
@@ -158,7 +158,7 @@ fn stacks_of_an_earlier_release_follow_and_are_redeployed_and_released() {
     assert_eq!(current, [revision], "the revision is the one of the app, and the kept templates are gone");
     downgrade();
     // The first try empties the record of `Base`, and cannot delete it.
-    let denied = Rule::on("s3", "DeleteObjects").body("cdkd-templates/cdkd/Base").answer(
+    let denied = FaultRule::on("s3", "DeleteObjects").body("cdkd-templates/cdkd/Base").answer(
         403,
         "AccessDenied",
         "not now",

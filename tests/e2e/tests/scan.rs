@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cdkd_e2e::{App, Stack};
-use cdkd_fault_proxy::Rule;
+use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Error, Json, LocalAws, Options, Package, Query, workspace};
 use http::Method;
 use serde_json::{Map, Value, json};
@@ -41,7 +41,7 @@ fn ask(aws: &LocalAws, payload: &Value) -> Result<Value, (String, Value)> {
     }
 }
 
-/// The function tells who imports from a stack, fails if it cannot know, and draws all references (rules E21,
+/// The function tells who imports from a stack, fails if it cannot know, and draws all references (requirements E21,
 /// E35).
 #[test]
 fn e21_who_imports_is_told_or_refused_and_never_guessed() {
@@ -165,7 +165,7 @@ fn e21_a_scan_reads_what_changed_and_nothing_else() {
         (count("GetObject", "/state.json"), count("PutObject", "/references.json"))
     };
     // S3 is too busy for each of the records, more often than the client tries again by itself.
-    let rule = Rule::on("s3", "GetObject").resource("*/Stack*/state.json").times(150).slow_down();
+    let rule = FaultRule::on("s3", "GetObject").resource("*/Stack*/state.json").times(150).slow_down();
     let rule = aws.fault_proxy().rule(rule);
     let (read, written) = scan(None);
     assert!(read >= 31 && written == 1, "{read} read, {written} written");
@@ -177,7 +177,7 @@ fn e21_a_scan_reads_what_changed_and_nothing_else() {
     // The same content has the same `ETag`, which the document knows.
     put(&aws, "Stack07", &[], &[]);
     assert_eq!(scan(None), (1, 0));
-    // A document of another release, a broken one and a deleted one count as missing.
+    // A document of another version of cdkd, a broken one and a deleted one count as missing.
     let references = "cdkd/_index/us-east-1/references.json";
     let body = api.get_object(bucket, references).unwrap().unwrap();
     let other = String::from_utf8(body).unwrap().replace("\"extractor\":1", "\"extractor\":2");
@@ -259,8 +259,8 @@ fn e9_a_state_bucket_of_another_region() {
     }
     assert_eq!(document(index)["exports"], json!({}));
     let mut left = there.list_objects(BUCKET, "").unwrap();
-    let releases = left.extract_if(.., |key| key.starts_with("cdkd-templates/cdkd/_log/")).count();
-    assert_eq!(releases, 2, "the log outlives the stacks");
+    let summaries = left.extract_if(.., |key| key.starts_with("cdkd-templates/cdkd/_log/")).count();
+    assert_eq!(summaries, 2, "the log outlives the stacks");
     let references = "cdkd/_index/us-east-1/references.json";
     assert_eq!(
         left,

@@ -12,7 +12,7 @@ use tokio::sync::{OnceCell, watch};
 
 use crate::caller::Caller;
 use crate::classify::{Call, canonical_service};
-use crate::rule::{Action, Rule, When};
+use crate::rule::{Action, FaultRule, When};
 
 /// The number of requests that the log keeps. If there are more, the oldest are removed.
 pub const LOG_LIMIT: usize = 20_000;
@@ -34,7 +34,7 @@ pub struct RuleState {
     /// The id of the rule.
     pub id: RuleId,
     /// The rule.
-    pub rule: Rule,
+    pub rule: FaultRule,
     /// The number of requests that have matched since the rule was added.
     pub matched: u64,
     /// The number of requests that the rule has acted on.
@@ -286,7 +286,7 @@ impl ProxyState {
         })
     }
 
-    pub(crate) fn add_rule(&self, mut rule: Rule) -> RuleId {
+    pub(crate) fn add_rule(&self, mut rule: FaultRule) -> RuleId {
         let mut inner = lock(&self.inner);
         inner.last_rule_id += 1;
         let id = RuleId(inner.last_rule_id);
@@ -327,7 +327,7 @@ impl ProxyState {
     }
 
     /// Opens a gate. Returns how many requests were held at it, or `None` if there is no such gate.
-    pub(crate) fn release(&self, gate: &str) -> Option<usize> {
+    pub(crate) fn resume(&self, gate: &str) -> Option<usize> {
         let inner = lock(&self.inner);
         inner.gates.get(gate)?.send_replace(true);
         Some(inner.held.iter().filter(|held| held.id == gate).count())
@@ -342,7 +342,7 @@ impl ProxyState {
         lock(&self.inner).held.push(held.clone());
         self.changed.notify_all();
         // An error means that the gate was removed, which counts as open. `is_ok` drops the guard that
-        // `wait_for` returns. It must not be kept, because `release` locks `inner` first and the gate second.
+        // `wait_for` returns. It must not be kept, because `resume` locks `inner` first and the gate second.
         let _open = gate.wait_for(|open| *open).await.is_ok();
         lock(&self.inner).held.retain(|other| *other != held);
     }

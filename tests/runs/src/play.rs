@@ -2,7 +2,7 @@
 
 mod adoptions;
 mod moves;
-mod releases;
+mod rollbacks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +34,7 @@ struct Player<'a> {
     saved: Option<Intent>,
     /// The id of the last plan of a destroy, with what that has shown.
     destroy_plan: Option<(Value, Value)>,
-    /// Whether all stacks have been rolled back after an alarm, by the release before that deploy.
+    /// Whether all stacks have been rolled back after an alarm, by the revision before that deploy.
     undone_by_alarm: BTreeMap<String, bool>,
     past: Past,
     /// The serials of the resources that have been in a stack which does not expire.
@@ -251,7 +251,8 @@ impl Player<'_> {
             Action::Destroy(destroy) => Box::pin(self.planned_destroy(destroy)).await?,
             Action::Adopt(adopt) => self.previewed(self.adopt(adopt), adopt.is_planned).await?,
             Action::Release(wanted) => {
-                // `cdkdctl` asks for the rules before CloudFormation imports anything, which this release does not.
+                // `cdkdctl release` checks the rules before CloudFormation imports anything, and the
+                // simulated release does not.
                 let is_free = self.checker.rule.is_none();
                 let stacks = self
                     .those(&wanted.stacks, |seen| is_free && seen.has_record && !seen.is_in_cloudformation);
@@ -281,10 +282,10 @@ impl Player<'_> {
                 "save-state",
                 json!({ "action": "unlock", "stack": stack, "region": region_of(*stack) }),
             ),
-            Action::EarlierRelease => {
+            Action::EarlierVersion => {
                 if self.checker.is_at_rest() {
-                    others::store_as_earlier_release(self.account);
-                    self.checker.note_earlier_release(self.account);
+                    others::store_as_earlier_version(self.account);
+                    self.checker.note_earlier_version(self.account);
                 }
                 None
             }

@@ -140,9 +140,9 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
             let line = Line::read(invocation, Position { started, execution: execution.clone() });
             let run = Run::new(execution, name, RunOperation::Destroy);
-            let (laid_out, line) =
+            let (written, line) =
                 futures::join!(Box::pin(write_run_documents(invocation, &run, input)), line);
-            let (run, config) = laid_out?;
+            let (run, config) = written?;
             let line = line?;
             let stacks = config.stacks();
             let begun =
@@ -191,7 +191,7 @@ struct LockedStack {
 }
 
 /// Locks all stacks if it is the run's turn, and then reads their records. `ids` has the `AWS::StackId` of the stacks that the
-/// run takes over from CloudFormation. A failure releases the locks, unless it only means that an earlier invocation is still
+/// run takes over from CloudFormation. A failure unlocks the stacks, unless it only means that an earlier invocation is still
 /// alive.
 async fn begin_all(
     invocation: &Invocation,
@@ -201,6 +201,7 @@ async fn begin_all(
     timeout: LockTimeout,
     line: &Line,
 ) -> Result<Attempt<Vec<LockedStack>>> {
+    // All runs take their locks in the same order, so that two cannot block each other.
     keys.sort();
     keys.dedup();
     let held = match line.take_turn(invocation, run, keys, timeout).await? {
@@ -242,7 +243,7 @@ async fn clear(invocation: &Invocation, key: RecordKey) -> Result<()> {
     invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), false).await
 }
 
-/// Stores a fence, reads the record under the lock (rule L7), and applies the changes in the journal of an
+/// Stores a fence, reads the record under the lock (requirement L7), and applies the changes in the journal of an
 /// earlier run.
 async fn load(
     invocation: &Invocation,
@@ -300,7 +301,7 @@ async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
     Edges::on_record(&records).shortcuts(leaving)
 }
 
-/// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (rule E34), and writes
+/// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (requirement E34), and writes
 /// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
 async fn write_run_documents(
     invocation: &Invocation,
@@ -323,7 +324,7 @@ async fn write_run_documents(
     let mut refusals = Vec::new();
     let mut warnings = input.warnings.clone();
     let view = View::over(invocation, &estate);
-    // The verdict on the plan has the same refusals and readers.
+    // A dry run skips this, because the verdict on its plan reports the same refusals and readers.
     if !run.dry_run {
         warnings.extend(Box::pin(look_at_others(invocation, &view, &input, &keys, &records)).await?);
     }
@@ -361,7 +362,7 @@ async fn write_run_documents(
     Ok((documents.write(&config).await?, config))
 }
 
-/// Whether the document of a destroy contains only what the input names (rule U1). Only then does it come
+/// Whether the document of a destroy contains only what the input names (requirement U1). Only then does it come
 /// from an earlier try.
 fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
     let named = |key: &RecordKey| {
@@ -421,7 +422,7 @@ async fn was_destroyed(invocation: &Invocation, name: &StackName, asked: Option<
     Ok(deleted.iter().any(|key| key.ends_with("/state.json")))
 }
 
-/// Finds the region in which a stack is on record. Two regions are ambiguous (rule E34).
+/// Finds the region in which a stack is on record. Two regions are ambiguous (requirement E34).
 async fn find(
     invocation: &Invocation,
     estate: &Estate,
@@ -539,6 +540,7 @@ fn producers(
             readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
         }
         let intent = destroy_intent(key, &readable, retained);
+        // A nested record that cannot be read may have exports, so its stack counts as a producer.
         if !is_whole || intent.takes_from_others() {
             producers.push(intent);
         }

@@ -1,4 +1,4 @@
-//! Locks the stacks of a run when its turn in line has come (rule L18).
+//! Locks the stacks of a run when its turn in line has come (requirement L18).
 //!
 //! [`cdkd_core::run::queue::line`] decides whose turn it is. This module reads and writes the documents of the
 //! waiting runs, and takes the locks.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_aws::store::Condition;
-use cdkd_aws::store::stack::{Taken, lock_owner, release_lock, take_lock};
+use cdkd_aws::store::stack::{Taken, lock_owner, take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
@@ -46,6 +46,7 @@ impl Line {
         let store = &invocation.aws.store;
         let settings = &invocation.settings;
         let mut places = places(invocation).await?;
+        // Runs that were started later cannot delay this one, so their documents are not read.
         places.retain(|other| *other <= place);
         let read = each(&places, |other| async move {
             store.get(&settings.state_bucket, &other.key(&settings.prefix)).await
@@ -85,6 +86,8 @@ impl Line {
         let mut before: Vec<WaitingRun> = self.before.iter().map(|(_, other)| other.clone()).collect();
         let mut asked = BTreeMap::new();
         let mut locked = None;
+        // `decide` makes no requests. Each round fetches the one fact that it asks for, until it has a
+        // result.
         loop {
             match decide(&own, &before, &asked, locked.as_ref(), settings::now()) {
                 Turn::Ask(_) if asked.is_empty() && holds_any(invocation, run, &own.stacks).await? => {
@@ -217,7 +220,7 @@ fn is_soon_free(refused: &Error) -> bool {
 
 /// Takes all locks or none.
 ///
-/// They are usually free, so all are tried at once. If any is not, those that were taken are released, and
+/// They are usually free, so all are tried at once. If any is not, those that were taken are removed, and
 /// all are taken in the order of their keys. So two runs that need the same stacks cannot block each other,
 /// and the refusal names the first locked stack.
 async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<Held> {
@@ -243,11 +246,11 @@ async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> R
     Ok(held)
 }
 
-/// Releases the locks that were taken. If this fails for one, `abort` finds it, because it looks at every
+/// Unlocks the stacks that were locked. If this fails for one, `abort` finds it, because it looks at every
 /// lock of the run.
 pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(RecordKey, Taken)]) {
-    let _released =
-        each(held, |(key, taken)| release_lock(invocation, key, &run.execution, &taken.nonce)).await;
+    let _unlocked =
+        each(held, |(key, taken)| unlock_stack(invocation, key, &run.execution, &taken.nonce)).await;
 }
 
 /// Takes the lock of a stack. A run that only corrects the record holds the lock for a moment, so it is

@@ -2,7 +2,7 @@
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
-use cdkd_aws::store::stack::{Session, StackRecordStore, release_lock};
+use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
 use cdkd_core::run::documents::assets::StackAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::stack::PlannedStack;
@@ -65,10 +65,11 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut records = session.record().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
-    // The commit of such a stack tells by its own write whether any setting has changed.
+    // The write is left to the commit, which learns from it whether a setting of the stack has changed.
     if !plan.has_steps() && !plan.publishes {
         return records.save().await.map(drop);
     }
+    // The revision has to exist before the record names it.
     if let Some(revision) = evaluation.revision_to_write(&plan, &records, records.revision().as_ref()) {
         invocation.state.revisions(&session.key).write(revision).await?;
     }
@@ -153,7 +154,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
             // An earlier try has finished the commit, or nearly, but its response was lost.
             let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? else { return Err(error) };
             let nonce = stack.nonce.as_deref().unwrap_or_default();
-            release_lock(invocation, &stack.key(), &run.execution, nonce).await?;
+            unlock_stack(invocation, &stack.key(), &run.execution, nonce).await?;
             earlier
         }
         other => other?,
@@ -193,7 +194,7 @@ async fn deployed(
     }
     let migrated = begun.migrated();
     let revisions = session.invocation.state.revisions(key);
-    // Nested stacks have templates of their own only from earlier releases and from deploys that have failed.
+    // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
     let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
     let nested = async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let saved = async {
@@ -273,6 +274,7 @@ async fn remove(session: &Session, records: &mut StackRecordStore) -> Result<Opt
     if session.run.operation == RunOperation::Destroy {
         revisions.delete(&revisions.list_all().await?).await?;
     } else {
+        // The history stays, so that a rollback can bring the stack back.
         revisions.delete_all_but_history().await?;
     }
     records.delete().await?;

@@ -1,7 +1,7 @@
 //! Reads and writes objects of any size, such as uploads and assets.
 //!
 //! S3 shows only complete objects. An object is visible once its last byte has arrived and its checksum is
-//! right, and an object in parts once it has been completed (rule A7). This module never holds more than one
+//! right, and an object in parts once it has been completed (requirement A7). This module never holds more than one
 //! part of an object in memory.
 
 use aws_sdk_s3::Client;
@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// Removes parts of this object that a publisher has left when it died. They cost money, and asset
-    /// buckets have no rule that removes them. A failure is ignored, because it does not affect the new
+    /// buckets have no lifecycle rule that removes them. A failure is ignored, because it does not affect the new
     /// object.
     async fn sweep(&self, s3: &Client, bucket: &str, key: &str) {
         let listing = s3

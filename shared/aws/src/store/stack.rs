@@ -3,9 +3,10 @@
 //! A [`Session`] is the time that an invocation spends under the lock of its run. `Session::enter` checks
 //! that the run holds the lock, stores a fence, and waits until no earlier invocation can still be running.
 //! While the invocation works, it renews the fence every few seconds. If it cannot, its work is dropped in the
-//! middle, as if Lambda had ended the function (rule L16). `Session::leave` stores that the invocation has ended. Every write of a record depends on the `ETag` of
-//! the one before, and every object of the journal is created with `If-None-Match: *`. An invocation that
-//! loses either race stops before its next call (rules L4, L8, L11).
+//! middle, as if Lambda had ended the function (requirement L16). `Session::leave` stores that the invocation
+//! has ended. Every write of a record depends on the `ETag` of the one before, and every object of the
+//! journal is created with `If-None-Match: *`. An invocation that loses either race stops before its next
+//! call (requirements L4, L8, L11).
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -15,7 +16,7 @@ use std::time::Duration;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::{Close, Entered, JournalRemainder, Lease};
 use cdkd_core::protocol::journal::{Entry, Journal};
-use cdkd_core::protocol::lock::{Acquire, Broken, Hold, Release, Unlock};
+use cdkd_core::protocol::lock::{Acquire, Broken, ForceUnlock, Hold, Unlock};
 use cdkd_core::run::StackRef;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::begin::note_first_deploy;
@@ -58,20 +59,20 @@ pub async fn take_lock(invocation: &Invocation, key: &RecordKey, owner: &LockOwn
     drive(&LockAndJournal { invocation, key }, Acquire::new(key.clone(), owner.clone())).await
 }
 
-/// Releases a lock if this run still holds it under this nonce. See [`Release`].
-pub async fn release_lock(
+/// Unlocks a stack if this run still holds its lock under this nonce. See [`Unlock`].
+pub async fn unlock_stack(
     invocation: &Invocation,
     key: &RecordKey,
     execution: &str,
     nonce: &str,
 ) -> Result<()> {
-    let release = Release::new(key.clone(), execution.to_owned(), nonce.to_owned());
-    drive(&LockAndJournal { invocation, key }, release).await
+    let unlock = Unlock::new(key.clone(), execution.to_owned(), nonce.to_owned());
+    drive(&LockAndJournal { invocation, key }, unlock).await
 }
 
-/// Breaks the lock of an owner that is surely dead. See [`Unlock`].
+/// Breaks the lock of an owner that is surely dead. See [`ForceUnlock`].
 pub async fn break_lock(invocation: &Invocation, key: &RecordKey) -> Result<Option<Broken>> {
-    let unlock = Unlock::new(key.clone(), settings::nonce()?, invocation.deadline);
+    let unlock = ForceUnlock::new(key.clone(), settings::nonce()?, invocation.deadline);
     drive(&LockAndJournal { invocation, key }, unlock).await
 }
 
@@ -177,7 +178,7 @@ impl Session {
         Error::first(left.into_iter().filter_map(Result::err).collect()).map(|()| done)
     }
 
-    /// Takes the lock of a stack, works on its documents, and releases the lock. What an earlier run left in the journal is
+    /// Takes the lock of a stack, works on its documents, and unlocks the stack. What an earlier run left in the journal is
     /// put on record first.
     ///
     /// Fails with `StackLocked` if another run holds the lock, with `EarlierInvocationAlive`, and with the errors of `work`.
@@ -191,7 +192,7 @@ impl Session {
         let id = new_stack_id(&invocation.settings.account, key, settings::random()?);
         let entered = Self::take_over(invocation, run, key, &taken, &id, async |_, _| Ok(())).await;
         if let Err(error) = entered {
-            release_lock(invocation, key, &run.execution, &taken.nonce).await?;
+            unlock_stack(invocation, key, &run.execution, &taken.nonce).await?;
             return Err(error);
         }
         let stack = StackRef { nonce: Some(taken.nonce), ..StackRef::from(key) };
@@ -236,7 +237,7 @@ impl Session {
     }
 
     /// Renews the locks of the run's other stacks, because nobody else does so while they wait for this one
-    /// (rule L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
+    /// (requirement L15). If a lock cannot be renewed now, a later step renews it, or the step that needs it finds
     /// that it is lost.
     async fn renew_waiting(&self) {
         let config = self.invocation.runs.documents(&self.run).read::<RunConfig>().await;

@@ -132,7 +132,7 @@ impl Install {
     }
 }
 
-/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Releases without this parameter
+/// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Versions of cdkd without this parameter
 /// published assets wherever an app wanted them.
 async fn carry_asset_storage(
     client: &Client,
@@ -349,11 +349,11 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
             terminal.print(&format!("{}  {message}", terminal.paint_result(color, word)));
         }
     }
-    let troubles = findings.iter().filter(|finding| !finding.is_healthy).count();
-    if troubles == 0 {
+    let problems = findings.iter().filter(|finding| !finding.is_healthy).count();
+    if problems == 0 {
         return Ok(());
     }
-    let message = format!("{troubles} of {} checks found a problem", findings.len());
+    let message = format!("{problems} of {} checks found a problem", findings.len());
     Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
 }
 

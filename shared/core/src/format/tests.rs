@@ -1,4 +1,4 @@
-//! Every stored document opens whole as the release a69c20f has written it. Its fixtures must never change.
+//! Every stored document opens whole as the commit a69c20f has written it. Its fixtures must never change.
 
 use serde_json::{Value, json};
 
@@ -108,7 +108,7 @@ fn the_documents_of_runs_open_whole() {
     check::<run::documents::assets::StackAssets>();
     check::<run::documents::assets::UnpublishedAssets>();
     check::<run::steps::begin::Begun>();
-    check::<run::steps::clean_up::Released>();
+    check::<run::steps::clean_up::HeldExportsWithdrawn>();
     check::<run::documents::config::RunConfig>();
     check::<run::steps::finish::Ended>();
     check::<run::steps::finish::RunResult>();
@@ -148,7 +148,7 @@ fn every_kind_of_journal_entry_opens_whole_and_keeps_its_first_field() {
 }
 
 #[test]
-fn a_document_of_a_later_release_is_refused() {
+fn a_document_of_a_later_version_is_refused() {
     let body = json!({ "formatVersion": 2, "entries": [], "expiresAt": 0, "resources": {}, "marks": {} })
         .to_string()
         .into_bytes();

@@ -25,7 +25,8 @@ use crate::state::{Change, DeletionPolicy, Origin, ResourceState};
 pub(super) enum Name {
     /// No resource has ever had it.
     New(String),
-    /// That of a resource which is gone, so that all who know it find the new one.
+    /// The name of a resource that is gone. It is used again, so that references by name reach the new
+    /// resource.
     Former(String),
 }
 
@@ -52,7 +53,8 @@ impl Deploy<'_> {
     ) -> Result<End> {
         let engine = self.engine;
         let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
-        // The release of a rollback may have had another resource under the id from which one has just moved back.
+        // In a rollback, a resource may just have moved back from this id, and the earlier deploy may have
+        // had another one there.
         let is_displaced = |state: &ResourceState| {
             state.destination().is_some()
                 && self.restoration.is_some_and(|restoration| !restoration.has(target.logical_id, state))
@@ -75,6 +77,7 @@ impl Deploy<'_> {
         };
         let recorded =
             engine.resources_of(target.logical_id).into_iter().filter(counts).map(|recorded| recorded.state);
+        // The plan counts too, because an old resource that was deleted first is no longer on record.
         let generation = recorded.chain(planned).map(|state| state.generation() + 1).max().unwrap_or(0);
         let (path, logical_id) = parts(target.logical_id);
         let stack = self.tree.stack(path)?;
@@ -170,9 +173,12 @@ impl Engine<'_> {
         }
         // CloudFormation names a resource itself, and replaces it if its template has another name later.
         let mut new_ids = target.new_ids.clone();
-        if let (Some(rule), Some(name), false) = (&target.schema.name, name, provider.is_opaque()) {
+        if let Some(naming) = &target.schema.name
+            && let Some(name) = name
+            && !provider.is_opaque()
+        {
             let (Name::New(text) | Name::Former(text)) = &name;
-            request.body[&rule.property] = json!(text);
+            request.body[&naming.property] = json!(text);
             if let Name::New(text) = name {
                 request.unused_name = Some(text.clone());
                 new_ids.push(text);
@@ -192,6 +198,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let provider = self.provider_for(&request, None);
         let wanted = Described::of(&request.type_name, request.placeholders.stored(&request.body));
+        // The remnant of a failed create may have the name that this create needs, so it is deleted first.
         for left in self
             .waiting()
             .iter()
@@ -213,6 +220,8 @@ impl Engine<'_> {
             && let Some(wanted) = wanted
         {
             let name = wanted.identity.name.to_lowercase();
+            // A name that contains an id from this run cannot have existed before, which saves the existence
+            // check.
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
             if is_new || self.is_vacant(&request.logical_id, &wanted, provider, state).await? {
                 request.unused_name = Some(wanted.identifier.clone().unwrap_or_default());
@@ -223,7 +232,7 @@ impl Engine<'_> {
         if request.unused_name.is_none() {
             request.unused_name = new_ids
                 .iter()
-                .chain(&self.unreleased_ids(state))
+                .chain(&self.unpublished_ids(state))
                 .find(|id| strings(&request.body).any(|text| text == *id))
                 .cloned();
         }
@@ -237,9 +246,9 @@ impl Engine<'_> {
 
     /// Returns the generated ids of those dependencies of a resource that an earlier run has created, if the stack has never
     /// been deployed. Nobody else knows them.
-    fn unreleased_ids(&self, state: &ResourceState) -> Vec<String> {
+    fn unpublished_ids(&self, state: &ResourceState) -> Vec<String> {
         let record = self.record();
-        let is_unreleased = |parent: &&ResourceState| {
+        let is_unpublished = |parent: &&ResourceState| {
             matches!(parent.origin(), Some(Origin::Create { .. }))
                 && parent.former_stack().is_none()
                 && has_generated_id(parent)
@@ -248,7 +257,7 @@ impl Engine<'_> {
             return Vec::new();
         }
         let parents = state.dependency_ids().filter_map(|id| record.view(id));
-        parents.filter(is_unreleased).map(|parent| parent.physical_id().to_owned()).collect()
+        parents.filter(is_unpublished).map(|parent| parent.physical_id().to_owned()).collect()
     }
 
     /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or
@@ -275,7 +284,7 @@ impl Engine<'_> {
         } else if provider.refuses_duplicates()
             && let Some(identifier) = identifier
         {
-            // Cloud Control refuses to create what exists, so the create may be tried without a response.
+            // Cloud Control refuses to create what exists, so the create is safe even if this read fails.
             let Ok(found) = self.read(state, type_name, identifier).await else { return Ok(false) };
             found.is_some()
         } else {

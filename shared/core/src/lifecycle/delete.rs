@@ -31,7 +31,8 @@ impl RecordedResource {
 impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
-        let (id, Some(state)) = (step.logical_id.as_str(), &step.before) else {
+        let id = step.logical_id.as_str();
+        let Some(state) = &step.before else {
             return Ok(StepEnd::Unchanged);
         };
         finish!(self.recover_calls(id, true).await?);
@@ -39,7 +40,10 @@ impl Engine<'_> {
         let Some(_locked) = self.take(&concerned(id, state)).await? else {
             return Ok(StepEnd::Later);
         };
+        // An earlier invocation, or a call that was just recovered, may have taken the resource off the
+        // record.
         let Some(recorded) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+        // A resource that has left for another stack is listed as a pending delete, but must not be deleted.
         if let Some(to) = recorded.state.destination()
             && recorded.is_pending
         {
@@ -51,7 +55,7 @@ impl Engine<'_> {
         match step.operation {
             plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
             plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
-            // The resource state stays, because the resources in the nested stack are found through it (rule E8).
+            // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
             _ if state.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
             _ => self.dispose(&recorded, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
         }
@@ -84,7 +88,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Deletes a remnant. One without a proof stays on record as retained, so that a result names it even if this invocation dies.
+    /// Deletes what a failed create has left. Without proof that this stack has created it, it stays in AWS.
+    /// It then stays on record as retained, so that the result names it even if this invocation dies.
     pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {
         let mut left = left.clone();
         let physical = self.physical_resources(&left.logical_id, &left.state).pop();
@@ -145,6 +150,8 @@ impl Engine<'_> {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
             return Ok(self.change(recorded.leaves()).await?.did(work));
         };
+        // The state loses its parts one by one and leaves the record with the last, so another invocation can
+        // go on with the rest.
         for physical in physical_resources {
             let mut rest = recorded.state.clone();
             if schema::is_expanded(rest.resource_type()) {
@@ -158,8 +165,8 @@ impl Engine<'_> {
     }
 
     /// Ends a resource state's claim to a physical resource, and then makes the changes `then`. The resource
-    /// is deleted only if the policy says so, no other resource state stands for it (rule P11), and it is the
-    /// stack's own (rule P2).
+    /// is deleted only if the policy says so, no other resource state stands for it (requirement P11), and it is the
+    /// stack's own (requirement P2).
     pub(super) async fn give_up(
         &self,
         recorded: &RecordedResource,
@@ -171,6 +178,8 @@ impl Engine<'_> {
         let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read();
         let request = Request {
             identifier: Some(physical.identifier.clone()),
+            // A delete that fails may have taken effect all the same, so the state is then marked to be read
+            // again.
             otherwise: if is_doubted {
                 recorded.becomes(ownership::after_failed_delete(state, physical))
             } else {
@@ -220,6 +229,8 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
+        // Nobody else can get an id that was generated. A name from a template may have been freed and taken
+        // again.
         let is_unique = has_generated_id(state);
         let is_unsure =
             remnant == Some(Remnant::Unproven) || !is_unique && (remnant.is_some() || state.is_doubtful());

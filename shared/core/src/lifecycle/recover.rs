@@ -116,8 +116,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Takes off the record what a [doubtful](crate::state::ResourceState::is_doubtful) resource state does not have
-    /// any more. Returns what is left.
+    /// Checks which parts of a [doubtful](crate::state::ResourceState::is_doubtful) resource still exist and
+    /// belong to the stack, and takes the others off the record. Returns the remaining state.
     pub(super) async fn confirm(&self, recorded: &RecordedResource) -> Result<Option<ResourceState>> {
         let mut state = recorded.state.clone();
         if !state.is_doubtful() {
@@ -127,6 +127,8 @@ impl Engine<'_> {
             // A remaining resource may exist although its stack has given it up.
             let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
                 && Address::of(&state).is_none();
+            // What cannot be read counts as existing, because a resource has to stay on record until it is
+            // deleted.
             let exists =
                 !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
             // The delete of a remnant without a proof looks for one, and names what it leaves.
@@ -145,8 +147,9 @@ impl Engine<'_> {
         Ok(Some(state))
     }
 
-    /// Puts on record what has become of a resource on which AWS still worked when its run ended (rule P31). If its create has
-    /// failed, the resource counts as unfinished, so this run deletes it and creates it again.
+    /// Puts on record what has become of a resource on which AWS still worked when its run ended (requirement
+    /// P31). If its create has failed, the resource counts as unfinished, so this run deletes it and creates
+    /// it again.
     async fn record_stabilization(&self, logical_id: &str) -> Result<()> {
         let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
         let Some(token) = state.stabilizing() else { return Ok(()) };
@@ -159,8 +162,9 @@ impl Engine<'_> {
         self.change(vec![put(logical_id, state)]).await.map(drop)
     }
 
-    /// Takes a resource off the record whose create has failed after others could use it (rule P30), and deletes it. If AWS refuses
-    /// that because others still use it, a later clean-up deletes it after them.
+    /// Takes a resource off the record whose create has failed after others could use it (requirement P30),
+    /// and deletes it. If AWS refuses that because others still use it, a later clean-up deletes it after
+    /// them.
     pub(super) async fn discard_unfinished(&self, logical_id: &str) -> Result<End> {
         let Some(mut state) = self.resource(logical_id) else { return Ok(End::Done) };
         if !state.is_unfinished() || state.resource_type() == NESTED || self.has_open_call(logical_id) {

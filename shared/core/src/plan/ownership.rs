@@ -1,5 +1,5 @@
 //! Decides whether a resource in AWS belongs to the stack. An identifier alone never proves that, because it may be an echo
-//! of a name in the template (rule P2).
+//! of a name in the template (requirement P2).
 
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ pub enum Ownership {
 }
 
 impl Remnant {
-    /// Reads the resource state of a pending delete. Releases that noted no proof gave a remnant no attributes, and a
+    /// Reads the resource state of a pending delete. Versions of cdkd that noted no proof gave a remnant no attributes, and a
     /// part no properties.
     pub fn of(state: &ResourceState) -> Option<Self> {
         let type_name = state.resource_type();

@@ -1,4 +1,5 @@
-//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows its sources (rule P36).
+//! Tells whether a [snapshot](crate::resource_types::Snapshot), such as a version of a function, still shows
+//! its sources (requirement P36).
 
 use serde_json::Value;
 
@@ -65,7 +66,7 @@ pub fn outdated(record: &Record) -> impl Iterator<Item = &str> {
     record.resources().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
-/// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier release has made, does not.
+/// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
 pub fn knows_sources(state: &ResourceState) -> bool {
     !state.own().source_digest.is_absent() && state.own().code_digest.as_str() != Some(UNKNOWN)
 }

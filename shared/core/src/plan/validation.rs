@@ -88,7 +88,7 @@ pub(super) fn check_parts(type_name: &str, desired: &Value) -> Result<()> {
 /// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
 pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
-    let name = schema.name.as_ref().map(|rule| rule.property.as_str());
+    let name = schema.name.as_ref().map(|naming| naming.property.as_str());
     let identifiers = schema.primary_identifier.iter().map(schema::PropertyPath::top);
     let naming = name
         .into_iter()
@@ -144,8 +144,7 @@ pub fn check_service_only(type_name: &str, desired: &Node, remains: bool) -> Res
         };
     }
     if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
-        let hint =
-            "check the spelling, or deploy this stack with CloudFormation until a later release knows it";
+        let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
         return refuse(&property, "it does not know this property", hint);
     }
     match properties.iter().find(|(_, value)| !value.secrets().is_empty()) {

@@ -2,14 +2,14 @@
 //!
 //! An invocation that enters stores a fence, waits until no earlier invocation can still be running, and only
 //! then reads the record. While it waits, its fence counts as ended, because nobody has to wait for it in turn. If another writer takes a number of the journal first, the invocation makes no
-//! further call (rules L4, L8, L11). See `docs/internals/decisions/fence-then-check-the-lock.md` and
+//! further call (requirements L4, L8, L11). See `docs/internals/decisions/fence-then-check-the-lock.md` and
 //! `docs/internals/decisions/take-over-rewrites-every-record.md`.
 //!
 //! A fence lasts only for some seconds. An invocation that works longer renews it again and again, and stops if
-//! it cannot (rule L16). See `docs/internals/decisions/leases-of-seconds.md`.
+//! it cannot (requirement L16). See `docs/internals/decisions/leases-of-seconds.md`.
 
 use super::journal::{Entry, Journal};
-use super::lock::{Hold, Release};
+use super::lock::{Hold, Unlock};
 use super::step::{Effect, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
@@ -18,7 +18,7 @@ use crate::text::format_time;
 /// How often a write is tried if other writers are faster.
 const TRIES: u32 = 8;
 
-/// The time that is added to the end of a fence because clocks differ (rule L9) and calls may still be on their
+/// The time that is added to the end of a fence because clocks differ (requirement L9) and calls may still be on their
 /// way, in milliseconds.
 const CLOCK_SKEW: i64 = 1000;
 
@@ -467,7 +467,7 @@ impl Machine for FenceOff {
 }
 
 /// The machine for the first invocation of a run in a stack. It enters the stack under the lock that was just
-/// taken and reads the record (rule L7). If anyone worked there before, it applies the changes of the journal
+/// taken and reads the record (requirement L7). If anyone worked there before, it applies the changes of the journal
 /// and writes the record, even if nothing has changed: a write that an earlier invocation has sent then
 /// fails, because the `ETag` is another one.
 ///
@@ -588,9 +588,9 @@ pub enum JournalRemainder {
 enum Closing {
     Starting,
     /// The journal is removed together with the read of the lock.
-    Removing(Release),
+    Removing(Unlock),
     Appending(Append),
-    Releasing(Release),
+    Unlocking(Unlock),
 }
 
 impl Close {
@@ -598,28 +598,28 @@ impl Close {
         Self { lease, journal, doing: Closing::Starting }
     }
 
-    fn start_release(&self, now: i64) -> Next<Release> {
+    fn start_unlock(&self, now: i64) -> Next<Unlock> {
         let Lease { key, execution, nonce, .. } = self.lease.clone();
-        Release::new(key, execution, nonce).step(now, Vec::new())
+        Unlock::new(key, execution, nonce).step(now, Vec::new())
     }
 
-    fn release(self, now: i64) -> Next<Self> {
-        let next = self.start_release(now);
-        self.releasing(next)
+    fn unlock(self, now: i64) -> Next<Self> {
+        let next = self.start_unlock(now);
+        self.unlocking(next)
     }
 
     fn remove(mut self, now: i64) -> Next<Self> {
-        let Next::Go(release, read_lock) = self.start_release(now) else {
+        let Next::Go(unlock, read_lock) = self.start_unlock(now) else {
             return Next::failed(out_of_step());
         };
-        self.doing = Closing::Removing(release);
+        self.doing = Closing::Removing(unlock);
         Next::Go(self, [read_lock, vec![Effect::RemoveJournal]].concat())
     }
 
-    fn releasing(self, next: Next<Release>) -> Next<Self> {
+    fn unlocking(self, next: Next<Unlock>) -> Next<Self> {
         match next {
-            Next::Go(release, effects) => {
-                Next::Go(Self { doing: Closing::Releasing(release), ..self }, effects)
+            Next::Go(unlock, effects) => {
+                Next::Go(Self { doing: Closing::Unlocking(unlock), ..self }, effects)
             }
             Next::End(end) => Next::End(end),
         }
@@ -630,7 +630,7 @@ impl Close {
             Next::Go(append, effects) => {
                 Next::Go(Self { doing: Closing::Appending(append), ..self }, effects)
             }
-            Next::End(Ok(())) => self.release(now),
+            Next::End(Ok(())) => self.unlock(now),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
@@ -648,13 +648,13 @@ impl Machine for Close {
                     self.appending(now, append.step(now, Vec::new()))
                 }
             },
-            Closing::Removing(release) => match replies.pop() {
-                Some(Reply::Done) => self.releasing(release.step(now, replies)),
+            Closing::Removing(unlock) => match replies.pop() {
+                Some(Reply::Done) => self.unlocking(unlock.step(now, replies)),
                 Some(Reply::Failed(error)) => Next::failed(error),
                 _ => Next::failed(out_of_step()),
             },
             Closing::Appending(append) => self.appending(now, append.step(now, replies)),
-            Closing::Releasing(release) => self.releasing(release.step(now, replies)),
+            Closing::Unlocking(unlock) => self.unlocking(unlock.step(now, replies)),
         }
     }
 }

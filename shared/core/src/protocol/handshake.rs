@@ -1,6 +1,6 @@
 //! The handshake between the stacks of a run and all other stacks. A run writes what it is about to do into
 //! its own records, and then reads the records of the others. If it is refused, it leaves every record as it
-//! found it (rules E4, E18, E22, E24, E25, E27, E28). See `docs/internals/decisions/record-intent-before-looking.md`.
+//! found it (requirements E4, E18, E22, E24, E25, E27, E28). See `docs/internals/decisions/record-intent-before-looking.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::error::{Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::references::dependents::{Dependents, UntracedValue};
 use crate::references::export_state::{
-    Producer, ReleasedExports, check_producer_lock, lock_of, recheck_export,
+    DroppedExports, Producer, check_producer_lock, lock_of, recheck_export,
 };
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::imported::ImportSource;
@@ -31,7 +31,7 @@ pub struct StackIntent {
 }
 
 impl StackIntent {
-    /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (rule E38).
+    /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (requirement E38).
     pub fn takes_from_others(&self) -> bool {
         self.takes == ExportLoss::All || !self.removed.is_empty()
     }
@@ -42,13 +42,13 @@ impl StackIntent {
 pub enum ExportLoss {
     /// The stack is destroyed, so its consumers lose everything.
     All,
-    /// The stack is destroyed, and it has nothing that others could import (rule E38).
+    /// The stack is destroyed, and it has nothing that others could import (requirement E38).
     Nothing,
     Some {
         /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that goes.
         lost: Vec<Withdrawal>,
         /// The exports that get another value, while whatever the old value names stays. Their consumers are
-        /// named in a warning (rule E18).
+        /// named in a warning (requirement E18).
         changed: Vec<String>,
     },
 }
@@ -71,7 +71,7 @@ pub struct Handshake {
     /// The stacks of the run. They may import what is taken away, because they are destroyed as well or get
     /// the new values.
     inside: BTreeSet<RecordKey>,
-    released: ReleasedExports,
+    dropped: DroppedExports,
     /// The stacks whose records contain the intent.
     written: Vec<RecordKey>,
     doing: Doing,
@@ -103,10 +103,10 @@ impl Handshake {
     pub fn new(
         parts: Vec<StackIntent>,
         inside: impl IntoIterator<Item = RecordKey>,
-        released: ReleasedExports,
+        dropped: DroppedExports,
     ) -> Self {
         let inside = inside.into_iter().collect();
-        Self { parts, inside, released, written: Vec::new(), doing: Doing::Starting }
+        Self { parts, inside, dropped, written: Vec::new(), doing: Doing::Starting }
     }
 
     fn on(mut self, doing: Doing, effects: Vec<Effect>, now: i64) -> Next<Self> {
@@ -202,7 +202,7 @@ impl Handshake {
         let check = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
             own: own.clone(),
             names: names.clone(),
-            released: self.released.clone(),
+            dropped: self.dropped.clone(),
         };
         let effects = claims.map(check).collect();
         self.on(Doing::CheckingOwners, effects, now)

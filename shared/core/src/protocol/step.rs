@@ -12,7 +12,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::provider::{Intent, Progress, ProviderResult};
 use crate::references::dependents::Dependents;
-use crate::references::export_state::ReleasedExports;
+use crate::references::export_state::DroppedExports;
 use crate::references::removed::RemovedResources;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
@@ -49,7 +49,7 @@ pub enum Effect {
     ReplaceLock { lock: Lock, etag: String },
     /// Deletes the lock with `If-Match`. The response is [`Reply::Written`].
     DeleteLock { etag: String },
-    /// Removes the old versions of the lock (rule L10). The response is [`Reply::Done`].
+    /// Removes the old versions of the lock (requirement L10). The response is [`Reply::Done`].
     ForgetLocks,
     /// Asks for the status of an execution (`DescribeExecution`). The response is [`Reply::Execution`].
     AskExecution(String),
@@ -82,7 +82,7 @@ pub enum Effect {
     ReadRecord { key: RecordKey, unless: Option<String> },
     /// Checks in all records of the region that no other stack owns one of the names
     /// ([`crate::references::export_state::conflicts`]). The response is [`Reply::Done`], or the refusal.
-    CheckOwners { own: RecordKey, names: Vec<String>, released: ReleasedExports },
+    CheckOwners { own: RecordKey, names: Vec<String>, dropped: DroppedExports },
     /// Looks for consumers of a stack, or of some of its exports: lists all records, then reads the locks,
     /// then the records. This does not happen at a single moment, but it sees all that was written before it
     /// began. The response is [`Reply::Scanned`].
@@ -112,7 +112,7 @@ pub enum Effect {
     Number,
     /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
     Warn { logical_id: String, identifier: String, error: Error },
-    /// Waits until the service of this resource type may get a further call (rule P7). The response is
+    /// Waits until the service of this resource type may get a further call (requirement P7). The response is
     /// [`Reply::Done`].
     WaitForTurn { type_name: String },
 }

@@ -34,7 +34,7 @@ pub fn place(prefix: &str, region: &Region) -> String {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordReferences {
-    /// Whether the record says what its stack imports. Versions below 4 had no field for it (rule E35).
+    /// Whether the record says what its stack imports. Versions below 4 had no field for it (requirement E35).
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub says_imports: bool,
     /// Whether the record says which outputs are exports. Versions below 9 do not, so they own no names.
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_this_release_did_not_write_is_none() {
+    fn what_this_version_did_not_write_is_none() {
         let mut references = References::default();
         references.set(&key("P"), "e", &RecordReferences::of(&producer("P", &["A"])));
         let bytes = references.to_bytes(&region(), 0);

@@ -1,7 +1,7 @@
 //! Decides what a record lists under `imports`, `outputReads`, `cfnImports`, `cfnOutputReads` and `dependsOn`. No other code does.
 //!
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
-//! that would be safe. With one too few, a producer is deleted under a live consumer (rule E5).
+//! that would be safe. With one too few, a producer is deleted under a live consumer (requirement E5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,6 +42,8 @@ impl Reads {
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
+        // `output_reads` gets the reads of both lists. One that is in both counts as a read from a stack of
+        // cdkd.
         cfn_output_reads.retain(|read| output_reads.insert(read.0.clone()));
         Ok(Self {
             imports: record.reads()?.into_iter().collect(),
@@ -128,6 +130,8 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
 }
 
 fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
+    // The values are computed before the lists change, because they depend on which entries were there
+    // before.
     let held = holds::with(record, now, leftovers);
     let values = read_values::with(record, now, leftovers.is_some());
     merge(record, &now.imports, replace);
@@ -163,7 +167,7 @@ fn merge_output_reads(record: &mut Record, now: &Reads, replace: bool) {
 }
 
 /// Adds `now` to a list, or replaces the list by it. Known entries keep their place and the fields that this
-/// release does not know, so that an unchanged list stays the same. New ones follow in the order of their names.
+/// version of cdkd does not know, so that an unchanged list stays the same. New ones follow in the order of their names.
 fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, replace: bool) {
     let mut missing: BTreeSet<&E> = now.iter().collect();
     let mut list: Vec<Value> = record.raw_reads::<E>();

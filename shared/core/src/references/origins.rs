@@ -1,4 +1,4 @@
-//! Keeps on a producer's record where the values of its exports come from (rule E48).
+//! Keeps on a producer's record where the values of its exports come from (requirement E48).
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub fn values(record: &Record) -> Vec<(String, Value)> {
     record.importable().into_iter().chain(record.withdrawing()).chain(earlier).collect()
 }
 
-/// Whether a record has a value without saying where it comes from, as those of earlier releases and other tools do.
+/// Whether a record has a value without saying where it comes from, as those of earlier versions of cdkd and other tools do.
 pub fn lacks_any(record: &Record) -> bool {
     values(record).iter().any(|(name, value)| find(record.origins(), name, value).is_none())
 }
@@ -32,6 +32,8 @@ pub fn lacks_any(record: &Record) -> bool {
 /// fingerprints. Such a resource was deleted by hand.
 pub fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<String> {
     let is_gone = |(fingerprint, through): (&String, &Vec<String>)| {
+        // A value that has come through other stacks names a resource of theirs, which this record cannot
+        // have.
         through.is_empty() && !existing.contains(fingerprint)
     };
     let is_dangling = |(name, value): &(String, Value)| {

@@ -1,4 +1,4 @@
-//! Finds the stacks that read outputs with `Fn::GetStackOutput`, and those that still have an old value (rule G13).
+//! Finds the stacks that read outputs with `Fn::GetStackOutput`, and those that still have an old value (requirement G13).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,7 +109,8 @@ pub fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> Result<(
     Ok(())
 }
 
-/// Refuses to read from a stack that a destroy has locked. An expiry looks for readers only after it has taken its lock (rule G14).
+/// Refuses to read from a stack that a destroy has locked. An expiry looks for readers only after it has
+/// taken its lock (requirement G14).
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
@@ -225,7 +226,8 @@ pub(crate) mod tests {
     use crate::references::extract::RecordReferences;
     use crate::state::Record;
 
-    /// Returns what a stack reads that has a value of the output `Name` of another one. Without a value, an earlier release has read it.
+    /// Returns what a stack reads that has a value of the output `Name` of another one. Without a value, an
+    /// earlier version of cdkd has read it.
     pub(crate) fn reading(source: &str, value: Option<&str>) -> Reads {
         let read = OutputRead {
             source_stack: source.into(),

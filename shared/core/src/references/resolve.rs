@@ -1,7 +1,7 @@
 //! Finds the values of imports, and of outputs that are read with `Fn::GetStackOutput`.
 //!
 //! A [`Resolver`] reads nothing itself: it says which records it needs, the caller passes them in, and in the
-//! end it has the values. A hit in the index counts only if the producer's record still confirms it (rule
+//! end it has the values. A hit in the index counts only if the producer's record still confirms it (requirement
 //! E19). A name that the index misses is searched for in the records of the consumer's region.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::export_state::ReleasedExports;
+use super::export_state::DroppedExports;
 use super::extract::{RecordReferences, digest};
 use super::index::{Index, Rank, precedence};
 use super::{origins, quoted};
@@ -60,13 +60,13 @@ impl FoundValue {
 
     /// Returns the value for a consumer. `name` is that of the output or export, for errors.
     ///
-    /// A dynamic reference in it becomes a secret again. The secret is in the producer's region (rules S6, G5), or
-    /// in the region from which the producer has it (rule S19). A value that is not text stays as it is. Only
+    /// A dynamic reference in it becomes a secret again. The secret is in the producer's region (requirements S6, G5), or
+    /// in the region from which the producer has it (requirement S19). A value that is not text stays as it is. Only
     /// other tools store such values.
     ///
     /// # Errors
     /// Returns [`Code::IntrinsicResolutionRefusalError`] for a masked value if nothing says where the secret
-    /// is (rule G6).
+    /// is (requirement G6).
     pub fn node(&self, name: &str) -> Result<Node> {
         let Some(text) = self.value.as_str() else { return Ok(Node::literal(&self.value)) };
         let notes = self.text.as_ref().map(|note| json!({ "": note }));
@@ -108,7 +108,7 @@ impl FoundValue {
 #[derive(Clone, Debug)]
 pub struct Resolver {
     own: RecordKey,
-    released: ReleasedExports,
+    dropped: DroppedExports,
     names: IndexMap<String, State>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
     exported: BTreeSet<String>,
@@ -135,27 +135,27 @@ enum State {
 }
 
 impl Resolver {
-    /// Looks up the `names` that the stack `own` imports in the index. Exports in `released` do not count:
-    /// stacks of this run take them away, and another one may export the name (rule E29).
+    /// Looks up the `names` that the stack `own` imports in the index. Exports in `dropped` do not count:
+    /// stacks of this run take them away, and another one may export the name (requirement E29).
     pub fn new<'n>(
         own: &RecordKey,
         names: impl IntoIterator<Item = &'n str>,
         index: Option<&Index>,
-        released: ReleasedExports,
+        dropped: DroppedExports,
     ) -> Self {
         let hit = |name: &str| {
             let entry = index?.lookup(name)?;
-            // A stack imports only from other stacks, and only from its own region (rule E32).
+            // A stack imports only from other stacks, and only from its own region (requirement E32).
             let served = entry.producer != *own
                 && entry.producer.region == own.region
-                && !released.contains(&(entry.producer.clone(), name.to_owned()));
+                && !dropped.contains(&(entry.producer.clone(), name.to_owned()));
             served.then_some(State::Hit { producer: entry.producer, value: entry.value })
         };
         let names =
             names.into_iter().map(|name| (name.to_owned(), hit(name).unwrap_or(State::Miss))).collect();
         Self {
             own: own.clone(),
-            released,
+            dropped,
             names,
             exported: BTreeSet::new(),
             unpublished: BTreeMap::new(),
@@ -178,7 +178,8 @@ impl Resolver {
     /// record does not confirm becomes a miss.
     ///
     /// So does every hit on a record below version 9. Such a record owns no name, and a stack that owns the
-    /// name comes first (rule E1). So does a hit on an export that is only held, because it may have moved (rule E29).
+    /// name comes first (requirement E1). So does a hit on an export that is only held, because it may have
+    /// moved (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
         let held = record.and_then(Record::deploy).unwrap_or_default().held_exports;
         for (name, state) in &mut self.names {
@@ -233,7 +234,7 @@ impl Resolver {
                     self.own_names.insert(name.clone());
                     continue;
                 }
-                if self.released.contains(&(key.clone(), name.clone())) {
+                if self.dropped.contains(&(key.clone(), name.clone())) {
                     continue;
                 }
                 let rank = precedence(key, record, name);
@@ -304,7 +305,7 @@ impl Resolver {
                 .hint(format!("`{stack}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack"));
         }
         let gives_up = |(key, given): &&(RecordKey, String)| given == name && key.region == *region;
-        if let Some((key, _)) = self.released.iter().find(gives_up) {
+        if let Some((key, _)) = self.dropped.iter().find(gives_up) {
             let message = format!(
                 "{stack} imports `{name}`, which {key} no longer exports once this run has deployed it"
             );
@@ -329,9 +330,9 @@ impl Resolver {
 /// `Ok(None)` if the source has no record. CloudFormation may have the output then.
 ///
 /// # Errors
-/// - Returns [`Code::InvalidIntrinsic`] if a stack reads its own output (rule G2).
+/// - Returns [`Code::InvalidIntrinsic`] if a stack reads its own output (requirement G2).
 /// - Returns [`Code::OutputNotFound`] if the record has no such output. The error lists those that it has,
-///   and CloudFormation is not asked (rule E33).
+///   and CloudFormation is not asked (requirement E33).
 pub fn output(
     own: &RecordKey,
     source: &RecordKey,
@@ -426,7 +427,7 @@ mod tests {
     }
 
     fn resolver(names: &[&str], index: &Index) -> Resolver {
-        Resolver::new(&key("C"), names.iter().copied(), Some(index), ReleasedExports::new())
+        Resolver::new(&key("C"), names.iter().copied(), Some(index), DroppedExports::new())
     }
 
     #[test]
@@ -524,8 +525,8 @@ mod tests {
     #[test]
     fn e29_an_export_that_moves_within_the_run_is_its_new_owners() {
         let index = index(&[("X", "P1", json!("value-of-X"))]);
-        let released: ReleasedExports = [(key("P1"), "X".to_owned())].into();
-        let mut resolver = Resolver::new(&key("C"), ["X"], Some(&index), released);
+        let dropped: DroppedExports = [(key("P1"), "X".to_owned())].into();
+        let mut resolver = Resolver::new(&key("C"), ["X"], Some(&index), dropped);
         assert!(resolver.producers().is_empty());
         scan(&mut resolver, &[(key("P1"), producer("P1", &["X"])), (key("P2"), producer("P2", &["X"]))])
             .unwrap();
@@ -534,8 +535,8 @@ mod tests {
 
     #[test]
     fn e29_an_export_that_the_run_takes_away_and_nobody_provides_is_told() {
-        let released: ReleasedExports = [(key("P1"), "X".to_owned())].into();
-        let mut resolver = Resolver::new(&key("C"), ["X"], None, released);
+        let dropped: DroppedExports = [(key("P1"), "X".to_owned())].into();
+        let mut resolver = Resolver::new(&key("C"), ["X"], None, dropped);
         scan(&mut resolver, &[(key("P1"), producer("P1", &["X"]))]).unwrap();
         let error = resolver.not_found(resolver.absent()[0]);
         assert_eq!(error.code(), Code::ExportNotFound);
@@ -591,7 +592,7 @@ mod tests {
         assert_eq!(error.code(), Code::ExportScanIncomplete);
         assert!(error.message().contains("whether Q (us-east-1) exports `X`"), "{error}");
         // If no name is missing, no record is needed.
-        let mut none = Resolver::new(&key("C"), [], None, ReleasedExports::new());
+        let mut none = Resolver::new(&key("C"), [], None, DroppedExports::new());
         assert_eq!(none.scan([(&q, Err(&broken))]), Ok(()));
     }
 

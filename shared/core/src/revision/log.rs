@@ -1,7 +1,7 @@
-//! The log has a [release](crate::run::documents::release) for each run that has set out to change a stack. Unlike the
+//! The log has a [summary](crate::run::documents::deploy_summary) for each run that has set out to change a stack. Unlike the
 //! [histories](super::history) of the stacks, it outlives them.
 //!
-//! One listing returns the log and the histories. A run of an earlier release of cdkd is only in the histories.
+//! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::name::RecordKey;
 use crate::references::extract::digest;
 
 const DAY: i64 = 24 * 60 * 60 * 1000;
-/// How long a release stays in the log at least, in milliseconds.
+/// How long a summary stays in the log at least, in milliseconds.
 const SHORTEST_STAY: i64 = 90 * DAY;
-/// What follows the name of a run for the release before it.
+/// The suffix of a run's name that means the state just before that run.
 pub const BEFORE: &str = "~1";
 
 /// The moment to which stacks go back: just before a run, or just after it.
@@ -27,7 +27,7 @@ pub struct RollbackPoint {
 }
 
 impl RollbackPoint {
-    /// Returns the value of `rollbackTo` that names this moment whatever is deployed later.
+    /// Returns the value of `rollbackTo` that names this rollback point whatever is deployed later.
     pub fn name(&self) -> String {
         format!("{}{}", self.run, if self.is_before { BEFORE } else { "" })
     }
@@ -42,30 +42,31 @@ pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
     digest(&app.map_or_else(|| format!("by {started_by}"), |name| format!("app {name}")).into())
 }
 
-/// What the key of a release says.
+/// What the key of a summary says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReleaseKey {
+pub struct LogKey {
     /// When the run has locked its stacks, in milliseconds since 1970.
     pub at: i64,
-    pub occasion: RunKind,
+    pub kind: RunKind,
     /// See [`owner_of`].
     pub owner: String,
     pub run: String,
 }
 
-impl ReleaseKey {
+impl LogKey {
     /// Returns the key in the state bucket.
     pub fn place(&self, prefix: &str) -> String {
-        let Self { at, occasion, owner, run } = self;
-        format!("{}{at:013}~{occasion}~{owner}~{run}.json", folder(prefix))
+        let Self { at, kind, owner, run } = self;
+        // The padding makes the alphabetical order of keys their order in time.
+        format!("{}{at:013}~{kind}~{owner}~{run}.json", folder(prefix))
     }
 
     fn parse(place: &str, prefix: &str) -> Option<Self> {
         let name = place.strip_prefix(&folder(prefix))?.strip_suffix(".json")?;
-        let [at, occasion, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
+        let [at, kind, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
         Some(Self {
             at: at.parse().ok()?,
-            occasion: occasion.parse().ok()?,
+            kind: kind.parse().ok()?,
             owner: owner.to_owned(),
             run: run.to_owned(),
         })
@@ -87,10 +88,10 @@ pub fn listed_folder(prefix: &str) -> String {
 pub struct LoggedRun {
     pub name: String,
     pub at: i64,
-    pub occasion: RunKind,
+    pub kind: RunKind,
     /// See [`owner_of`]. A run that is only in the histories has none.
     pub owner: Option<String>,
-    /// The key of its release, or else that of one of its entries.
+    /// The key of its summary, or else that of one of its entries.
     pub place: String,
     /// The stacks in whose histories it is, without those that have only followed.
     pub changed: BTreeSet<RecordKey>,
@@ -99,10 +100,10 @@ pub struct LoggedRun {
 impl LoggedRun {
     /// Whether somebody may want to undo the run. Rollbacks do not count, so one that is repeated changes nothing.
     pub const fn is_deploy(&self) -> bool {
-        self.occasion.is_deploy()
+        self.kind.is_deploy()
     }
 
-    pub fn moment(&self, is_before: bool) -> RollbackPoint {
+    pub fn point(&self, is_before: bool) -> RollbackPoint {
         RollbackPoint { run: self.name.clone(), at: self.at, is_before }
     }
 }
@@ -120,13 +121,13 @@ impl Log {
         let histories = history::of_listing(places.clone(), prefix);
         let mut runs = BTreeMap::new();
         for place in places {
-            let Some(ReleaseKey { at, occasion, owner, run }) = ReleaseKey::parse(place, prefix) else {
+            let Some(LogKey { at, kind, owner, run }) = LogKey::parse(place, prefix) else {
                 continue;
             };
             let logged = LoggedRun {
                 name: run.clone(),
                 at,
-                occasion,
+                kind,
                 owner: Some(owner),
                 place: place.to_owned(),
                 changed: BTreeSet::new(),
@@ -138,7 +139,7 @@ impl Log {
                 let of_entry = || LoggedRun {
                     name: entry.run.clone(),
                     at: entry.at,
-                    occasion: entry.occasion,
+                    kind: entry.occasion,
                     owner: None,
                     place: entry.place(stack, prefix),
                     changed: BTreeSet::new(),
@@ -162,9 +163,11 @@ impl Log {
         // For each owner, the time of its first run to which one of its stacks can still go back.
         let mut reaches = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
+            // The newest run comes first, so the oldest one is inserted last and stays.
             reaches.insert(&run.owner, run.at);
         }
         let is_reached = |run: &LoggedRun| reaches.get(&run.owner).is_some_and(|first| *first <= run.at);
+        // Runs from before the log have no owner, so they may belong to any app.
         let has_earlier_runs = |run: &LoggedRun| reaches.get(&None).is_some_and(|first| *first <= run.at);
         let is_kept =
             |run: &LoggedRun| is_reached(run) || now - run.at < SHORTEST_STAY && has_earlier_runs(run);
@@ -178,7 +181,7 @@ impl Log {
         }
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
             if now - run.at >= SHORTEST_STAY && !is_reached(run) {
-                obsolete.releases.push(&run.place);
+                obsolete.summaries.push(&run.place);
             }
         }
         obsolete
@@ -189,6 +192,6 @@ impl Log {
 pub struct Obsolete<'l> {
     /// The stacks that are gone, and whose histories and revisions may go too.
     pub histories: Vec<&'l RecordKey>,
-    /// The keys of releases.
-    pub releases: Vec<&'l str>,
+    /// The keys of summaries.
+    pub summaries: Vec<&'l str>,
 }

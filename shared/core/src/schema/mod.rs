@@ -167,7 +167,7 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
 
 impl TypeSchema {
     fn apply_facts(&mut self) {
-        name::apply_reviewed_rules(self);
+        name::apply_naming_facts(self);
         let facts = facts(&self.type_name);
         self.reference = facts.reference.map(str::to_owned).or(self.reference.take());
         let also = facts.also_create_only.iter();
@@ -287,7 +287,7 @@ impl TypeSchema {
         self.write_only.iter().any(|path| path.covers(at))
     }
 
-    /// Returns the create-only paths whose values differ between two sets of properties (rule T7).
+    /// Returns the create-only paths whose values differ between two sets of properties (requirement T7).
     pub fn changed_create_only(&self, old: &Value, new: &Value) -> Vec<&PropertyPath> {
         self.create_only.iter().filter(|path| path.differs(old, new)).collect()
     }

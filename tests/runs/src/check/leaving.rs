@@ -53,7 +53,7 @@ impl Scene<'_> {
         }
         let detail = || format!("{dependent} needs {stack}");
         if !run.intent.removes(dependent) {
-            let expires = run.intent.is_unattended() && run.intent.command == Command::Destroy;
+            let expires = run.intent.is_scheduled() && run.intent.command == Command::Destroy;
             return ensure(
                 !expires,
                 (Invariant::NothingHeldGoes, "a stack expires that another needs"),
@@ -92,7 +92,7 @@ impl Scene<'_> {
             && run.intent.absent.contains(&stack)
             && has_name
             && self.checker.can_follow(stack)
-            && self.checker.releases.has_revision(stack);
+            && self.checker.deploys.has_revision(stack);
         let after = self.after.stack(stack);
         let what = (Invariant::SuccessMeansTheTemplate, "a prune leaves a stack that has left the app");
         ensure(!is_due || !after.has_record || !after.retired.is_empty(), what, || stack.to_string())

@@ -2,6 +2,7 @@
 
 mod alarms;
 mod changes;
+mod deploys;
 mod held;
 mod leaving;
 mod owners;
@@ -9,7 +10,6 @@ mod parts;
 mod plans;
 mod reads;
 mod refusals;
-mod releases;
 mod restored;
 mod template;
 pub mod view;
@@ -19,8 +19,8 @@ use std::fmt;
 
 use serde_json::json;
 
+use self::deploys::PastDeploys;
 pub use self::refusals::Reason;
-use self::releases::Releases;
 use self::view::View;
 
 use crate::app::{STACKS, Source, Stack, StackName};
@@ -121,7 +121,7 @@ struct Known {
     /// Whether its app has told cdkd the dependencies of the version that it has published.
     has_dependencies_on_record: bool,
     /// The serials that its queues had when it was last deployed, by their paths, if that is certain.
-    released: Option<BTreeMap<String, u64>>,
+    published_queues: Option<BTreeMap<String, u64>>,
 }
 
 #[derive(Default)]
@@ -131,7 +131,7 @@ pub struct Checker {
     /// All stacks that were ever synthesized, by the number in their output.
     versions: Vec<Stack>,
     known: BTreeMap<StackName, Known>,
-    releases: Releases,
+    deploys: PastDeploys,
     /// The stacks that may change each resource, by its serial. It has several while it moves.
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The stacks that have ever had each resource, by its serial.
@@ -139,7 +139,7 @@ pub struct Checker {
     /// The serials of the resources that a stack has had when it was rolled back.
     rolled_back: BTreeSet<u64>,
     /// The serials of the resources that a deploy has created which has not come to its end.
-    unreleased: BTreeSet<u64>,
+    unpublished: BTreeSet<u64>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
@@ -150,7 +150,7 @@ pub struct Checker {
     readers: BTreeSet<u64>,
     /// The stacks that cdkd has forgotten with their proxy stacks.
     forgotten: BTreeSet<String>,
-    /// Whether an earlier release has stored the stacks, so that records may lack their provenance.
+    /// Whether an earlier version of cdkd has stored the stacks, so that records may lack their provenance.
     has_earlier_records: bool,
     /// The rule of the installation, with its stack.
     pub rule: Option<(Rule, StackName)>,
@@ -216,13 +216,13 @@ impl Checker {
         })
     }
 
-    pub fn note_earlier_release(&mut self, account: &Account) {
+    pub fn note_earlier_version(&mut self, account: &Account) {
         self.view = View::of(account);
         self.has_earlier_records = true;
-        self.releases.lose_revisions();
+        self.deploys.lose_revisions();
         for known in self.known.values_mut() {
             known.has_dependencies_on_record = false;
-            known.released = None;
+            known.published_queues = None;
         }
     }
 
@@ -311,7 +311,7 @@ impl Checker {
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
-        self.releases = scene.releases_after();
+        self.deploys = scene.deploys_after();
         self.known = known.into();
         self.note_imported(runs, &after);
         self.view = after;
@@ -319,14 +319,14 @@ impl Checker {
         Ok(reason)
     }
 
-    /// A rollback to a release in which a resource was forgotten forgets whatever has its logical id now.
+    /// A rollback to a deploy in which a resource was forgotten forgets whatever has its logical id now.
     fn note_forgotten(&mut self, runs: &[Run]) {
         for intent in runs
             .iter()
             .map(|run| &run.intent)
             .filter(|intent| intent.is_rollback() && intent.changes_resources())
         {
-            let (undoings, _) = self.releases.undoings(intent);
+            let (undoings, _) = self.deploys.undoings(intent);
             for stack in intent.stacks.iter().copied() {
                 for (path, id) in undoings.iter().flat_map(|undoing| undoing.forgotten(stack)) {
                     self.known.entry(stack).or_default().forgotten.insert(path.clone(), id.clone());
@@ -344,7 +344,7 @@ impl Checker {
                 self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
                 self.former_owners.insert(serial, change.actor.stack.chars().take(1).collect());
                 if runs.iter().any(|run| !run.has_succeeded()) {
-                    self.unreleased.insert(serial);
+                    self.unpublished.insert(serial);
                 }
             }
         }
@@ -389,7 +389,7 @@ impl Checker {
                     owners.extend(&intent.stacks);
                 }
                 // A deploy also takes back what a failed one has created, and a later one has let go of.
-                if self.unreleased.contains(&resource.serial) && owners.is_empty() && was_own {
+                if self.unpublished.contains(&resource.serial) && owners.is_empty() && was_own {
                     let has_it =
                         |stack: &&StackName| after.stack(**stack).ids.values().any(|listed| listed == id);
                     owners.extend(intent.stacks.iter().filter(has_it));
@@ -532,7 +532,7 @@ impl Checker {
                     .iter()
                     .any(|name| key.contains(&format!("/{name}/")) || key.contains(&format!("/{name}~")))
         };
-        // The lock of a run that was stopped is free (rule L5), and stays if nobody wants its stack again.
+        // The lock of a run that was stopped is free (requirement L5), and stays if nobody wants its stack again.
         let is_free_lock = |key: &str, body: &[u8]| {
             key.ends_with("/lock.json") && account.executions.borrow().names_stopped(body)
         };
@@ -692,7 +692,7 @@ impl<'a> Scene<'a> {
             seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
         known.proxy_exports = self.proxy_exports(name);
         known.has_released_revision |= known.was_released;
-        known.released = self.released_after(name);
+        known.published_queues = self.published_queues_after(name);
         for run in &runs {
             let is_published =
                 run.intent.versions.get(&name).is_some_and(|version| seen.version == Some(*version));

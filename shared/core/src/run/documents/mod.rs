@@ -4,7 +4,7 @@ pub mod adoption;
 pub mod assembly;
 pub mod assets;
 pub mod config;
+pub mod deploy_summary;
 pub mod history;
 pub mod macros;
-pub mod release;
 pub mod saved_plan;

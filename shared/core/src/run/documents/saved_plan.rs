@@ -1,4 +1,5 @@
-//! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id stands for (rule U8).
+//! A plan that can be deployed later. Its id is the digest of its document, so nobody can change what an id
+//! stands for (requirement U8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +44,7 @@ pub struct Basis {
     lookups: Digest,
     templates: Digest,
     steps: Digest,
-    /// The ids of the readers from which the plan may take a resource. Plans of earlier releases do not say.
+    /// The ids of the readers from which the plan may take a resource. Plans of earlier versions of cdkd do not say.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
 }

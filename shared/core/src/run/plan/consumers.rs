@@ -61,16 +61,17 @@ impl RunPlan<'_> {
         errors
     }
 
-    /// Refuses names that another stack of the region exports (rule E4).
+    /// Refuses names that another stack of the region exports (requirement E4).
     fn check_names(&self, own: &RecordKey, names: &[String], around: &Surroundings<'_>) -> Result<()> {
         if names.is_empty() {
             return Ok(());
         }
         let mut records = Vec::new();
         for (key, record) in around.records.iter().filter(|(key, _)| key.region == own.region) {
+            // A record that cannot be read may own one of the names, so it is an error.
             records.push((*key, record.map_err(Clone::clone)?));
         }
-        export_state::conflicts(own, names, &self.released, records)
+        export_state::conflicts(own, names, &self.dropped, records)
     }
 
     /// Refuses a plan that takes a name or a resource away from other stacks. Those of the run get their turn first, unless they keep a
@@ -93,6 +94,8 @@ impl RunPlan<'_> {
         }
         if !planned.removed.is_empty() {
             let mut found = dependents::find(key, &planned.removed, around.records.iter().copied())?;
+            // Stacks of this run get their new values before the clean-up deletes anything. Only a retired
+            // export keeps its old value.
             found.take(|dependent| {
                 let keeps_it = dependent.how == How::Exports && self.retires(&dependent.consumer);
                 is_inside(&dependent.consumer) && !keeps_it
@@ -110,8 +113,8 @@ impl RunPlan<'_> {
     }
 }
 
-/// Refuses the destroy of stacks from which others import, or whose resources they hold (rule E34). `all` are the stacks that go
-/// together.
+/// Refuses the destroy of stacks from which others import, or whose resources they hold (requirement E34).
+/// `all` are the stacks that go together.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if that cannot be told.

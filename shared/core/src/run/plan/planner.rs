@@ -1,4 +1,5 @@
-//! Makes the plan of a deploy from those of its stacks. The function looks up what each stack reads, in the order of the run.
+//! Makes the plan of a deploy from those of its stacks. `resolve` looks up what each stack reads, and adds
+//! the stacks in the order of the run.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use super::{Deployment, Paths, RunPlan, StackPlan, StackReason, Work};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::references::export_state::ReleasedExports;
+use crate::references::export_state::DroppedExports;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
 use crate::run::documents::config::RunConfig;
@@ -23,8 +24,8 @@ pub struct RunPlanner<'c> {
     /// What the stacks will publish, as far as they are planned.
     pub planned_stacks: PlannedStacks,
     /// The exports that stacks of the run take away.
-    pub released: ReleasedExports,
-    retired: ReleasedExports,
+    pub dropped: DroppedExports,
+    retired: DroppedExports,
     certainty: Certainty,
     /// Whether an export or a resource goes that other stacks may have.
     takes_away: bool,
@@ -38,15 +39,15 @@ impl<'c> RunPlanner<'c> {
         config: &'c RunConfig,
         moves: Moves,
         planned_stacks: PlannedStacks,
-        retired: ReleasedExports,
+        retired: DroppedExports,
     ) -> Self {
-        let released = &planned_stacks.released() - &retired;
+        let dropped = &planned_stacks.dropped() - &retired;
         Self {
             config,
             moves,
             planned_stacks,
-            takes_away: !released.is_empty(),
-            released,
+            takes_away: !dropped.is_empty(),
+            dropped,
             retired,
             certainty: Certainty::new(&config.stacks()),
             planned: Vec::new(),
@@ -63,6 +64,8 @@ impl<'c> RunPlanner<'c> {
     /// Adds the next stack with its plan, or with the reason for which it has none.
     pub fn add(&mut self, stack: UnplannedStack, planned: Result<Planned>) {
         let key = stack.key().clone();
+        // An import that a failed deploy has left on record would block the producer. Deploying the follower
+        // clears it.
         let has_to_let_go = self.takes_away && stack.has_left_over_imports();
         let is_follower = stack.reason() == StackReason::Follower;
         let may_stay_out = is_follower && !has_to_let_go && !self.moves.involve(&key);
@@ -71,7 +74,8 @@ impl<'c> RunPlanner<'c> {
                 self.leave_alone(key, None);
                 return;
             }
-            // A read refuses no deploy, not even for a reader that was asked to follow.
+            // `Fn::GetStackOutput` does not protect an output. So a follower whose output is gone gets a
+            // warning, and the run goes on.
             Err(error) if is_follower && error.code() == Code::OutputNotFound => {
                 let warning = format!("{key} cannot follow: {}", error.message());
                 self.leave_alone(key, Some(warning));
@@ -86,6 +90,7 @@ impl<'c> RunPlanner<'c> {
             }
             Err(_) => self.planned_stacks.fail(&key),
         }
+        // An error is kept for `finish`, so that one run reports the errors of all stacks.
         self.planned.push(planned.map(|planned| Deployment { stack, planned }));
     }
 
@@ -103,7 +108,7 @@ impl<'c> RunPlanner<'c> {
         mut paths: BTreeMap<RecordKey, Paths>,
         digests: &BTreeMap<RecordKey, Digest>,
     ) -> Result<RunPlan<'c>> {
-        let Self { config, moves, released, planned, left_alone, .. } = self;
+        let Self { config, moves, dropped, planned, left_alone, .. } = self;
         let deployments =
             Error::collect(planned).map_err(|error| with_offer(error, moves.offered.first()))?;
         let keys: Vec<RecordKey> =
@@ -118,16 +123,16 @@ impl<'c> RunPlanner<'c> {
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }
         let plan = RunPlan::new(config, config.deploy()?.guards.clone(), stacks, moves);
-        Ok(RunPlan { released, left_alone, ..plan })
+        Ok(RunPlan { dropped, left_alone, ..plan })
     }
 }
 
 impl<'c> RunPlan<'c> {
     /// Returns the plan of a run with a single stack that has not been prepared. It has neither moves nor guards.
     pub fn of_one(config: &'c RunConfig, deployment: Deployment) -> Self {
-        let released = deployment.planned.released();
+        let dropped = deployment.planned.dropped();
         let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
-        Self { released, ..Self::new(config, super::Guards::default(), vec![stack], Moves::default()) }
+        Self { dropped, ..Self::new(config, super::Guards::default(), vec![stack], Moves::default()) }
     }
 
     pub fn into_deployments(self) -> impl Iterator<Item = Deployment> {

@@ -16,7 +16,7 @@ use crate::plan::undone_creates::UndoneCreates;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
-use crate::references::export_state::{self, ReleasedExports};
+use crate::references::export_state::{self, DroppedExports};
 use crate::references::exports::{self, Difference, OutputEntries, References, Why};
 use crate::references::imported::Imported;
 use crate::references::imports;
@@ -76,7 +76,7 @@ pub struct PlanDocument {
     pub awaits_dependents: bool,
     pub counts: Counts,
     pub warnings: Vec<String>,
-    /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
+    /// The outputs and exports that a deploy will publish, by their names (requirement E3). They are null for a
     /// destroy.
     pub outputs: Option<IndexMap<String, PlannedOutput>>,
 }
@@ -218,10 +218,10 @@ pub struct FoundRecords {
 /// What a plan needs of the revision that is deployed. It is empty if no revision belongs to the record.
 #[derive(Clone, Debug, Default)]
 pub struct DeployedTemplates {
-    /// The templates by their paths, without those that this release cannot parse.
+    /// The templates by their paths, without those that this version of cdkd cannot parse.
     pub templates: BTreeMap<String, Template>,
     pub proxy: Option<ProxySettings>,
-    /// The topics that are notified. They are not known of what an earlier release has kept.
+    /// The topics that are notified. They are not known of what an earlier version of cdkd has kept.
     pub notification_arns: Option<Vec<String>>,
     /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
     pub same: Vec<String>,
@@ -230,7 +230,7 @@ pub struct DeployedTemplates {
 }
 
 impl DeployedTemplates {
-    /// `is_stored` says whether the revision is a document of its own, and not what an earlier release has kept.
+    /// `is_stored` says whether the revision is a document of its own, and not what an earlier version of cdkd has kept.
     pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
         let key = &inputs.key;
         let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
@@ -404,7 +404,7 @@ impl UnplannedStack {
 
     /// Returns the names that each stack of the tree will export, and its record before the run. Nested
     /// stacks that the template no longer has are included. No name may depend on something that is not
-    /// deployed yet (rule E30).
+    /// deployed yet (requirement E30).
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::outputs`].
@@ -667,8 +667,8 @@ impl Planned {
     }
 
     /// Returns the exports that stacks of the tree give up, so that others of it may use the names
-    /// (rule E29).
-    pub fn released(&self) -> ReleasedExports {
+    /// (requirement E29).
+    pub fn dropped(&self) -> DroppedExports {
         let of = |(path, part): (&String, &StackChanges)| {
             let key = key_of(&self.plan.key, path);
             let withdrawn = part.difference.withdrawn.iter();
@@ -783,7 +783,7 @@ mod tests {
         let changes = StackChanges { difference, ..StackChanges::default() };
         let mut planned =
             Planned::new(Plan::new(&key("P")), [(String::new(), changes)].into(), &Record::new(&key("P")));
-        assert_eq!(planned.released().len(), 2);
+        assert_eq!(planned.dropped().len(), 2);
         planned.hold(PreparedStack {
             held: vec!["Held".into()],
             warnings: vec!["w".into()],

@@ -1,4 +1,4 @@
-//! Decides which resources get another logical id or stack, instead of being deleted and created (rule P33).
+//! Decides which resources get another logical id or stack, instead of being deleted and created (requirement P33).
 //!
 //! A [`Mover`] has copies of the records of a run, and makes each move in them as soon as it is decided. The properties of
 //! other resources then have values, and can be compared in the next round. [`changes`] makes the same moves in the real records.
@@ -29,7 +29,7 @@ pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region, StackName};
-use crate::plan::restoration::ReleasedResources;
+use crate::plan::restoration::ResourceIdentities;
 use crate::plan::snapshots::has_sources;
 use crate::plan::{Operation, Plan, identity, is_wanted_in};
 use crate::provider::single_resource_stack;
@@ -118,8 +118,9 @@ impl Move {
     }
 }
 
-/// Whether a resource without data gets other properties that may need a new one, as a rule does on another event bus. The old one has
-/// to be deleted in its own stack, before what it is built on there. For a resource with data, the update is worth a try.
+/// Whether a resource without data gets other properties that may need a new one, as an EventBridge rule does
+/// on another event bus. The old one has to be deleted in its own stack, before what it is built on there.
+/// For a resource with data, the update is worth a try.
 fn is_bound_to_its_place(state: &ResourceState, desired: &serde_json::Value) -> bool {
     let type_name = state.resource_type();
     !holds_data(type_name)
@@ -189,11 +190,11 @@ struct MovingStack {
     wanted: IndexMap<String, String>,
     /// The `AWS::StackId` of each nested stack, by its path.
     nested: IndexMap<String, String>,
-    /// The resource states that have left and have arrived nowhere, by their ids. The templates do not have
-    /// these ids.
+    /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
+    /// templates no longer have these ids.
     strays: Vec<(String, ResourceState)>,
     /// In a rollback, the resources to which the stack goes back.
-    released: Option<ReleasedResources>,
+    earlier_resources: Option<ResourceIdentities>,
 }
 
 impl MovingStack {
@@ -268,7 +269,7 @@ impl Mover {
                 wanted: wanted.collect(),
                 nested: nested.collect(),
                 strays: Vec::new(),
-                released: stack.restoration().map(|restoration| restoration.resources.clone()),
+                earlier_resources: stack.restoration().map(|restoration| restoration.resources.clone()),
             })
         };
         let stacks = stacks.iter().map(stack).collect::<Result<_>>()?;
@@ -406,6 +407,8 @@ impl Mover {
                 let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
                 Some(ResourceLocation { stack: former, logical_id: left.logical_id })
             };
+            // An interrupted move can end in two ways. The resource goes back if the templates no longer have
+            // its new id, and it goes on if it has left but not arrived.
             let back = stack.leavers().filter_map(|(id, state)| {
                 let from = state.arrival().map(|arrival| arrival.from).or_else(|| origin(&state))?;
                 Some((id.to_owned(), from, state))
@@ -451,6 +454,8 @@ impl Mover {
         if !is_confirmed(state) {
             return Some("an earlier run has left it unfinished".to_owned());
         }
+        // The remaining obstacles concern which stack owns the resource, and a rename within a stack does not
+        // change that.
         if source.key == target.key {
             return None;
         }
@@ -472,6 +477,7 @@ impl Mover {
             return;
         }
         self.moves.extend(moves);
+        // Passing the earlier moves again does no harm, because a move that is made yields no change.
         for MovingStack { key, record, .. } in &mut self.stacks {
             for change in changes::departures(key, record, &self.moves) {
                 change.apply(record);
@@ -497,7 +503,7 @@ fn pinned(path: &str, template: &Template) -> Vec<String> {
     marked.map(|(logical_id, _)| tree::id(path, logical_id)).collect()
 }
 
-/// Whether a resource state is known to be true.
+/// Whether the resource is known to exist as its state describes it.
 fn is_confirmed(state: &ResourceState) -> bool {
     !state.is_unfinished() && !state.is_doubtful()
 }

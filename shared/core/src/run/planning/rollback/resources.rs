@@ -1,7 +1,7 @@
 //! Decides which resources the stacks of a rollback [go back to](crate::plan::restoration).
 //!
-//! The first entry that is undone lists them. For an entry of an earlier release of cdkd, they follow from the changes that the undone
-//! runs have planned, as far as these leave no doubt.
+//! The first entry that is undone lists them. For an entry of an earlier version of cdkd, they follow from
+//! the changes that the undone runs have planned, as far as these leave no doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use super::{Returning, refusal};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region, StackName};
-use crate::plan::restoration::{ReleasedResources, Restoration, identity_of, release_of};
+use crate::plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
 use crate::plan::{Operation, replacement_policy};
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
@@ -29,12 +29,13 @@ pub type Given = BTreeMap<RecordKey, IndexMap<String, String>>;
 /// would replace by an empty one although an earlier one may still exist.
 pub fn restorations(
     stacks: &BTreeMap<RecordKey, Returning>,
-    moment: &RollbackPoint,
+    point: &RollbackPoint,
     log: &Log,
     given: &Given,
 ) -> Result<BTreeMap<RecordKey, Restoration>> {
     let mut restorations = BTreeMap::new();
     let mut errors = Vec::new();
+    // Resources move only within a region, so each region is traced by itself.
     for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
         let here = stacks.iter().filter(|(key, _)| key.region == *region);
         let past = Past::of(region, here.clone().map(|(key, stack)| (&key.stack, stack)).collect());
@@ -42,13 +43,13 @@ pub fn restorations(
         for (key, stack) in here {
             let resources = past.resources(&key.stack, stack);
             let mut restoration = Restoration {
-                moment: moment.clone(),
+                point: point.clone(),
                 retained: past.retained(&key.stack, &resources, log),
                 created: past.created(&key.stack),
                 has_moves,
                 resources,
             };
-            take_given(&mut restoration, stack, given.get(key), &moment.run);
+            take_given(&mut restoration, stack, given.get(key), &point.run);
             errors.extend(past.refusals_of_departures(&key.stack, &restoration, log));
             errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &restoration));
             restorations.insert(key.clone(), restoration);
@@ -58,7 +59,7 @@ pub fn restorations(
     Error::all(errors).map(|()| restorations)
 }
 
-/// Lets the resources that the input names take the places of the release's own.
+/// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
 fn take_given(
     restoration: &mut Restoration,
     stack: &Returning,
@@ -81,17 +82,17 @@ impl Returning {
         self.revision.as_ref()?.templates.get(path)?["Resources"][logical_id]["Type"].as_str()
     }
 
-    /// Returns the resources of the release, if the history or the record lists them.
-    fn listed(&self) -> Option<ReleasedResources> {
+    /// Returns the resources of the earlier deploy, if the history or the record lists them.
+    fn listed(&self) -> Option<ResourceIdentities> {
         match self.undone.first() {
-            _ if self.revision.is_none() => Some(ReleasedResources::new()),
+            _ if self.revision.is_none() => Some(ResourceIdentities::new()),
             Some((_, first)) => first.found.clone(),
-            None => release_of(&self.record),
+            None => published_resources(&self.record),
         }
     }
 }
 
-/// How the resource at a place has come there.
+/// What the undone runs have done to the resource that is now at some stack and logical id.
 #[derive(Clone, Debug)]
 struct Way {
     /// The place that its logical id had before the undone runs.
@@ -167,6 +168,8 @@ impl<'p> Past<'p> {
         for change in &stored.entry.changes {
             let now = place(stack, &change.logical_id);
             let way = self.way(&now);
+            // After an undone run has put another resource here, the retained one is no longer that of the
+            // earlier deploy.
             if change.retained.is_some() && way.last_step.is_none() {
                 self.left.push((way.first.clone(), change));
             }
@@ -199,12 +202,14 @@ impl<'p> Past<'p> {
         self.stacks.iter().flat_map(of)
     }
 
-    /// Returns the resources that a stack had in the release.
-    fn resources(&self, name: &StackName, stack: &Returning) -> ReleasedResources {
+    /// Returns the resources that a stack had in the earlier deploy.
+    fn resources(&self, name: &StackName, stack: &Returning) -> ResourceIdentities {
         if let Some(listed) = stack.listed() {
             return listed;
         }
-        let mut resources = ReleasedResources::new();
+        // Without a list, only a resource that no undone run has created, replaced or adopted is certain to
+        // be the earlier one.
+        let mut resources = ResourceIdentities::new();
         for (_, state, way) in
             self.current().filter(|(_, _, way)| way.first.stack == *name && way.last_step.is_none())
         {
@@ -228,11 +233,11 @@ impl<'p> Past<'p> {
         log.histories.contains_key(&RecordKey::new(name.clone(), self.region.clone()))
     }
 
-    /// Returns the resources of the release that have left the records and stayed in AWS, by their ids.
+    /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their ids.
     fn retained(
         &self,
         name: &StackName,
-        resources: &ReleasedResources,
+        resources: &ResourceIdentities,
         log: &Log,
     ) -> BTreeMap<String, ResourceState> {
         let mut retained = BTreeMap::new();
@@ -250,6 +255,8 @@ impl<'p> Past<'p> {
             }
             retained.insert(id.clone(), state);
         }
+        // Old history entries list no resources. Their planned changes still give the physical ids of the
+        // retained ones.
         let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
             return retained;
         };
@@ -274,7 +281,8 @@ impl<'p> Past<'p> {
         unknown.filter(|(.., way)| is_created(way)).map(|(_, state, _)| identity_of(state)).collect()
     }
 
-    /// Refuses to create a twin of each resource of the release that has moved to a stack outside of the rollback.
+    /// Refuses the rollback for each resource that has moved to a stack outside of it, and would be created a
+    /// second time.
     fn refusals_of_departures(&self, name: &StackName, restoration: &Restoration, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
         for (id, identity) in

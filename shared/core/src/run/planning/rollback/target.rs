@@ -10,25 +10,27 @@ use crate::name::{RecordKey, Region};
 use crate::references::abridged;
 use crate::revision::history::RunKind;
 use crate::revision::log::{BEFORE, Log, LoggedRun, RollbackPoint, owner_of};
-use crate::run::documents::release::{Release, ReleasedStack};
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 
 /// How many characters of the name of a run are enough, if no other begins with them.
 const SHORTEST: usize = 8;
-/// How many releases are read to find the last deploy.
+/// How many summaries are read to find the last deploy.
 const SEARCHED: usize = 500;
-/// How many releases, and how many stacks of each, a refusal names.
+/// How many apps, and how many stacks of each, a refusal names.
 const NAMED: usize = 5;
 
-/// A run with its release.
-pub type ReadRun<'l> = (&'l LoggedRun, Release);
+/// A run with its summary.
+pub type ReadRun<'l> = (&'l LoggedRun, DeploySummary);
 
 impl Log {
-    /// Finds the run that an input names, and the moment before or after it.
+    /// Finds the run that an input names, and the rollback point before or after it.
     ///
     /// # Errors
     /// Returns `CannotRollBack` unless exactly one name fits.
-    pub fn find(&self, release: &str) -> Result<(&LoggedRun, RollbackPoint)> {
-        let (name, is_before) = release.strip_suffix(BEFORE).map_or((release, false), |name| (name, true));
+    pub fn find(&self, rollback_to: &str) -> Result<(&LoggedRun, RollbackPoint)> {
+        let (name, is_before) =
+            rollback_to.strip_suffix(BEFORE).map_or((rollback_to, false), |name| (name, true));
+        // A full name wins, even if it is also the beginning of a longer one.
         let is_exact = self.runs.iter().any(|run| run.name == name);
         let fits = |run: &&LoggedRun| {
             run.name == name || !is_exact && name.len() >= SHORTEST && run.name.starts_with(name)
@@ -37,7 +39,7 @@ impl Log {
         let why = match alike.next() {
             None => format!("no stack has a run `{name}` in its history"),
             Some(newest) if alike.all(|run| run.name == newest.name) => {
-                return Ok((newest, newest.moment(is_before)));
+                return Ok((newest, newest.point(is_before)));
             }
             Some(_) => format!("the names of several runs begin with `{name}`"),
         };
@@ -46,14 +48,16 @@ impl Log {
 
     /// Returns the stacks that a run has changed, or was about to. Those that are gone, or were never created, have no entry of it.
     fn touched(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
-        let (run, release) = read;
+        let (run, summary) = read;
         let would_have_entry = |key: &RecordKey| {
             self.histories
                 .get(key)
                 .and_then(|history| history.entries.first())
                 .is_some_and(|first| first.at < run.at)
         };
-        let planned = release.stacks.iter().filter(|stack| stack.changes).map(ReleasedStack::key);
+        let planned = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
+        // A history that is older than the run would list it. If it does not, the run has ended before it
+        // reached that stack.
         planned.filter(|key| !would_have_entry(key)).chain(run.changed.iter().cloned()).collect()
     }
 }
@@ -78,7 +82,8 @@ impl NamedStacks {
     }
 }
 
-/// Whose last deploy a rollback undoes. It is never just anybody's.
+/// Whose last deploy a rollback undoes. Unless the input names stacks, it is that of the app or of the
+/// caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deployer {
     /// Any deploy of the named stacks is meant.
@@ -104,15 +109,17 @@ impl LastDeploy {
         Self { deployer, stacks: NamedStacks::of(input) }
     }
 
-    /// Returns the runs whose releases [`Self::choose`] needs, the last one first.
+    /// Returns the runs whose summaries [`Self::choose`] needs, the last one first.
     pub fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         let mut candidates = Vec::new();
-        for run in log.runs.iter().filter(|run| run.is_deploy() || run.occasion == RunKind::Rollback) {
+        for run in log.runs.iter().filter(|run| run.is_deploy() || run.kind == RunKind::Rollback) {
+            // `None` means that the key of the run does not tell, so its summary has to be read.
             let is_own = match (&self.deployer, &run.owner) {
                 (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
                 (Deployer::Anybody, _) => Some(true),
                 _ => None,
             };
+            // Rollbacks stay in the list whoever has started them, because `check_is_not_undone` needs them.
             if is_own == Some(false) && run.is_deploy() {
                 continue;
             }
@@ -120,6 +127,7 @@ impl LastDeploy {
             let is_certain = is_own == Some(true)
                 && run.is_deploy()
                 && run.changed.iter().any(|key| self.stacks.have(key));
+            // The log has the newest run first, so no run after a certain match can be the last deploy.
             if is_certain || candidates.len() == SEARCHED {
                 break;
             }
@@ -146,11 +154,11 @@ impl LastDeploy {
         Ok(last)
     }
 
-    fn has_made(&self, release: &Release) -> bool {
+    fn has_made(&self, summary: &DeploySummary) -> bool {
         match &self.deployer {
             Deployer::Anybody => true,
-            Deployer::App(name) => release.app.as_ref() == Some(name),
-            Deployer::Caller(name) => !name.is_empty() && release.claims.started_by == *name,
+            Deployer::App(name) => summary.app.as_ref() == Some(name),
+            Deployer::Caller(name) => !name.is_empty() && summary.claims.started_by == *name,
         }
     }
 
@@ -164,16 +172,19 @@ impl LastDeploy {
             .hint("name the stacks, or a run with `--to`; `cdkdctl history` lists them")
     }
 
-    /// Refuses to go forward: the last rollback of these stacks has gone back to a release before the one that the deploy has found.
+    /// Refuses to undo the last deploy if a rollback has already gone back further. The stacks would move
+    /// forward again.
     fn check_is_not_undone(&self, log: &Log, last: &ReadRun<'_>, read: &[ReadRun<'_>]) -> Result<()> {
         let (deploy, _) = last;
         for key in log.touched(last).iter().filter(|key| self.stacks.have(key)) {
             let mut later = read.iter().filter(|(run, _)| run.at > deploy.at && run.changed.contains(key));
-            let Some((rollback, Release { returns_to: Some(moment), .. })) = later.next() else { continue };
+            let Some((rollback, DeploySummary { returns_to: Some(point), .. })) = later.next() else {
+                continue;
+            };
             let undone = log
                 .histories
                 .get(key)
-                .and_then(|history| moment.undone(key, history).ok())
+                .and_then(|history| point.undone(key, history).ok())
                 .unwrap_or_default();
             if undone.iter().any(|entry| entry.at < deploy.at && entry.occasion.is_deploy()) {
                 let message = format!(
@@ -181,7 +192,7 @@ impl LastDeploy {
                     rollback.name
                 );
                 return Err(refusal(message)
-                    .hint(format!("name the release that you want, such as `--to {}`", moment.name())));
+                    .hint(format!("name the deploy that you want, such as `--to {}`", point.name())));
             }
         }
         Ok(())
@@ -197,15 +208,16 @@ fn check_one_app(log: &Log, deploys: &[&ReadRun<'_>]) -> Result<()> {
         stacks: BTreeSet<RecordKey>,
     }
     let mut apps: Vec<App<'_>> = Vec::new();
-    for (run, release) in deploys.iter().rev() {
+    for (run, summary) in deploys.iter().rev() {
         let mut app = App {
             last: run,
-            names: release.app.iter().collect(),
-            stacks: release.chosen().map(ReleasedStack::key).collect(),
+            names: summary.app.iter().collect(),
+            stacks: summary.chosen().map(LoggedStack::key).collect(),
         };
         let is_same = |other: &mut App<'_>| {
             !other.names.is_disjoint(&app.names) || !other.stacks.is_disjoint(&app.stacks)
         };
+        // One deploy can connect several groups that have looked like separate apps so far.
         for other in apps.extract_if(.., is_same).collect::<Vec<_>>() {
             app.names.extend(other.names);
             app.stacks.extend(other.stacks);

@@ -1,11 +1,11 @@
-//! `cargo xtask try-release` uses cdkd as people get it: outside of the checkout, and with the programs of a release.
+//! `cargo xtask try-install` uses cdkd as people get it: outside of the checkout, and with the programs of a published version.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, process};
 
-use cdkd_build::{Architecture, Package, release_archive, samples, workspace};
+use cdkd_build::{Architecture, Package, distribution_archive, samples, workspace};
 use cdkd_test_support::{Archive, LocalAws, Options};
 
 pub fn run() -> Result<(), String> {
@@ -17,7 +17,9 @@ pub fn run() -> Result<(), String> {
     let package = workspace::target().join("package");
     Package::release(Architecture::OF_HOST)?.write(&package)?;
     samples::write(&package)?;
-    workspace::run(Command::new("tar").arg("-xzf").arg(release_archive(&package)?).current_dir(&folder))?;
+    workspace::run(
+        Command::new("tar").arg("-xzf").arg(distribution_archive(&package)?).current_dir(&folder),
+    )?;
     install_and_deploy(&folder.join("cdkdctl/cdkdctl"), &[], &folder)?;
 
     println!("== From the npm packages");
@@ -52,7 +54,7 @@ pub fn run() -> Result<(), String> {
 
 /// Returns where copies of the source are built. Their programs know the path of the copy, so they must not replace those of the checkout.
 fn foreign_target() -> PathBuf {
-    workspace::target().join("try-release")
+    workspace::target().join("try-install")
 }
 
 fn path_with_node() -> Result<OsString, String> {
