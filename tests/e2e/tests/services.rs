@@ -207,6 +207,29 @@ fn p31_a_run_ends_before_a_distribution_has_settled() {
     world.deploy_with(Stack::with("Waits", &site("one")), json!({ "options": { "wait": "settled" } }));
     assert!(!settling("Waits"));
     world.destroy("Waits");
+
+    // An export makes only its importer wait, and that creates nothing if the distribution fails.
+    takes(
+        "Exports",
+        20.0,
+        Some(json!({ "HandlerErrorCode": "NotStabilized", "StatusMessage": "it has failed" })),
+    );
+    let producer = || {
+        let output = json!({ "Value": { "Ref": "Site" }, "Export": { "Name": "SiteId" } });
+        Stack::new("Exports", &json!({ "Resources": site("one"), "Outputs": { "Id": output } }))
+    };
+    let importer =
+        || Stack::with("Links", &json!({ "P": cdkd_e2e::setting(&json!({ "Fn::ImportValue": "SiteId" })) }));
+    world.deploy(producer());
+    assert!(settling("Exports"));
+    let error = world.try_deploy(importer()).refused("ProvisioningFailed").to_string();
+    assert!(error.contains("could not finish `Site`"), "{error}");
+    world.check_not_on_record("Links");
+    world.deploy(producer());
+    world.deploy(importer());
+    assert_eq!(world.held("Links"), world.physical_id("Exports", "Site"));
+    world.destroy("Links");
+    world.destroy("Exports");
 }
 
 #[test]

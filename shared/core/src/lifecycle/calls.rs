@@ -68,14 +68,11 @@ impl Engine<'_> {
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
         Box::pin(async move {
-            if let Some(token) = state.and_then(ResourceState::stabilizing) {
-                // AWS refuses calls until it has finished the resource. If it does not tell, the call says what is wrong.
-                while self.stabilization(token).await? == Stabilization::No {
-                    if self.is_late() {
-                        return Ok(End::Later);
-                    }
-                    self.pause(NEXT_POLL, false).await;
-                }
+            // AWS refuses calls until it has finished the resource. If it does not tell, the call says what is wrong.
+            if let Some(token) = state.and_then(ResourceState::stabilizing)
+                && self.wait_for_stabilization(token).await? == Stabilization::No
+            {
+                return Ok(End::Later);
             }
             let provider = self.provider_for(&request, state);
             request.provider = provider;
@@ -99,6 +96,17 @@ impl Engine<'_> {
     /// Asks for a create on which AWS still worked when its run ended (requirement P31).
     pub(super) async fn stabilization(&self, request_token: &str) -> Result<Stabilization> {
         Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
+    }
+
+    /// Asks until such a create has ended. Returns [`Stabilization::No`] if the time budget is spent first.
+    pub(super) async fn wait_for_stabilization(&self, request_token: &str) -> Result<Stabilization> {
+        loop {
+            let stabilization = self.stabilization(request_token).await?;
+            if stabilization != Stabilization::No || self.is_late() {
+                return Ok(stabilization);
+            }
+            self.pause(NEXT_POLL, false).await;
+        }
     }
 
     /// Recovers the calls that an earlier invocation or run left open for a logical id. With `may_fail`, it

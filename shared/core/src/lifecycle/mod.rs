@@ -12,6 +12,7 @@ mod create;
 mod delete;
 mod engine;
 mod host;
+mod imports;
 mod moves;
 mod phases;
 

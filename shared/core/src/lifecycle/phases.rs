@@ -48,6 +48,7 @@ pub struct DeployOptions<'a> {
     pub execution: &'a str,
     pub rollback: bool,
     pub wait: Wait,
+    pub watches_alarms: bool,
     /// Whether the stack reads values of other stacks of the run.
     pub reads_from_run: bool,
     /// It is there if the stack comes from CloudFormation.
@@ -150,12 +151,14 @@ impl Engine<'_> {
         let stabilize_later = if options.wait == Wait::Settled {
             BTreeSet::new()
         } else {
+            // An importer waits by itself, unless it is a stack of CloudFormation, or takes the value from a staged stack.
             let root = tree.stack("")?;
-            plan::stabilize_later(
-                &plan.applies,
-                &early_needs,
-                &exported_resources(&root.template, &root.conditions),
-            )
+            let awaited = if plan.proxy.is_some() || options.watches_alarms {
+                exported_resources(&root.template, &root.conditions)
+            } else {
+                BTreeSet::new()
+            };
+            plan::stabilize_later(&plan.applies, &early_needs, &awaited)
         };
         let needs = tree.dependencies()?;
         let deploy = Deploy {
@@ -171,6 +174,9 @@ impl Engine<'_> {
             run: options.execution.rsplit(':').next().unwrap_or_default(),
         };
         self.host.check_alarms().await?;
+        if self.wait_for_imports(&plan.imports).await? == End::Later {
+            return Ok(End::Later);
+        }
         deploy.complete_snapshots().await?;
         let steps =
             plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));

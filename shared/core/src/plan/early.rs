@@ -65,8 +65,7 @@ pub fn early_needs(applies: &[Step], depends_on: impl Fn(&str) -> Vec<String>) -
 }
 
 /// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what
-/// each step waits for, and `exported` which resources the exports of the stack name. An exported resource is
-/// awaited, because other stacks must not build on one whose create may still fail.
+/// each step waits for, and `exported` which resources have to be finished because their importers cannot wait for them.
 pub fn stabilize_later(applies: &[Step], needs: &[Needs], exported: &BTreeSet<&str>) -> BTreeSet<String> {
     let awaited: HashSet<&str> = needs.iter().flat_map(|needs| &needs.done).map(String::as_str).collect();
     let ids = applies.iter().filter(|step| {

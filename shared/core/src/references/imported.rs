@@ -229,6 +229,8 @@ struct FoundEntry {
     text: Option<Value>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     provenance: Option<Provenance>,
+    #[serde(default, rename = "settling", skip_serializing_if = "std::ops::Not::not")]
+    may_be_stabilizing: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -260,14 +262,28 @@ enum ForeignEntry {
 impl From<FoundValue> for FoundEntry {
     fn from(found: FoundValue) -> Self {
         let RecordKey { stack, region } = found.producer;
-        Self { stack, region, value: found.value, text: found.text, provenance: found.provenance }
+        Self {
+            stack,
+            region,
+            value: found.value,
+            text: found.text,
+            provenance: found.provenance,
+            may_be_stabilizing: found.may_be_stabilizing,
+        }
     }
 }
 
 impl From<FoundEntry> for FoundValue {
     fn from(entry: FoundEntry) -> Self {
         let producer = RecordKey::new(entry.stack, entry.region);
-        Self { producer, value: entry.value, text: entry.text, provenance: entry.provenance, patch: false }
+        Self {
+            producer,
+            value: entry.value,
+            text: entry.text,
+            provenance: entry.provenance,
+            patch: false,
+            may_be_stabilizing: entry.may_be_stabilizing,
+        }
     }
 }
 
@@ -346,6 +362,7 @@ mod tests {
             text,
             provenance: None,
             patch: false,
+            may_be_stabilizing: false,
         };
         let read = |output: &str, role: Option<&str>| OutputRead {
             source: key("P"),
@@ -392,6 +409,7 @@ mod tests {
             text: None,
             provenance: None,
             patch: false,
+            may_be_stabilizing: false,
         };
         let imported = Imported {
             exports: [("X".to_owned(), found("P")), ("Y".to_owned(), found("P"))].into(),

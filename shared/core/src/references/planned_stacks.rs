@@ -213,6 +213,7 @@ fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &st
         text: published.texts.get(name).cloned(),
         provenance: origins::find(origins, name, value).cloned(),
         patch: false,
+        may_be_stabilizing: false,
     }))
 }
 
@@ -224,6 +225,7 @@ fn ahead(Member { key, origins, .. }: &Member, name: &str, entry: &OutputEntry) 
             value,
             text: placeholders::note(&entry.value),
             patch: false,
+            may_be_stabilizing: false,
         }),
         Err(_) => Ahead::After(key.clone()),
     }
@@ -270,8 +272,14 @@ mod tests {
         // `P2` is not planned yet, so the records decide.
         assert_eq!(run.export(&key("C"), "X"), None);
         run.plan(&key("P2"), &listing(&["X=x"]));
-        let value =
-            FoundValue { producer: key("P2"), value: json!("x"), text: None, provenance: None, patch: false };
+        let value = FoundValue {
+            producer: key("P2"),
+            value: json!("x"),
+            text: None,
+            provenance: None,
+            patch: false,
+            may_be_stabilizing: false,
+        };
         assert_eq!(run.export(&key("C"), "X"), Some(Ahead::Value(value)));
         // Two stacks may also swap their exports.
         let swap = planned_stacks(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
@@ -329,8 +337,14 @@ mod tests {
         let far = RecordKey::parse("C", "eu-west-1").unwrap();
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), None);
         run.plan(&key("P"), &listing(&entries));
-        let value =
-            FoundValue { producer: key("P"), value: json!("v"), text: None, provenance: None, patch: false };
+        let value = FoundValue {
+            producer: key("P"),
+            value: json!("v"),
+            text: None,
+            provenance: None,
+            patch: false,
+            may_be_stabilizing: false,
+        };
         assert_eq!(run.output(&far, &key("P"), "o").unwrap(), Some(Ahead::Value(value)));
         assert_eq!(run.output(&far, &key("P"), "X").unwrap(), Some(Ahead::After(key("P"))));
         assert_eq!(run.output(&far, &key("Q"), "o").unwrap(), None);

@@ -31,6 +31,8 @@ pub struct FoundValue {
     pub provenance: Option<Provenance>,
     /// Whether the index lacks this value and has to be corrected.
     pub patch: bool,
+    /// Whether AWS may still work on a resource of the producer, so that an importer has to look at its record.
+    pub may_be_stabilizing: bool,
 }
 
 impl FoundValue {
@@ -47,7 +49,8 @@ impl FoundValue {
     fn on_record(producer: &RecordKey, record: &Record, name: &str, value: Value, patch: bool) -> Self {
         let text = record.output_texts().shift_remove(name);
         let provenance = origins::find(record.origins(), name, &value).cloned();
-        Self { producer: producer.clone(), value, text, provenance, patch }
+        let may_be_stabilizing = record.resources().any(|(_, state)| state.stabilizing().is_some());
+        Self { producer: producer.clone(), value, text, provenance, patch, may_be_stabilizing }
     }
 
     /// Returns where the value comes from, as a consumer sees it.
@@ -247,6 +250,8 @@ impl Resolver {
                         text,
                         provenance,
                         patch: true,
+                        // A scan does not read the resources of a record.
+                        may_be_stabilizing: true,
                     };
                     if record.retired.contains_key(name) {
                         self.retired.insert(name.clone());
@@ -613,14 +618,26 @@ mod tests {
     fn s6_a_token_is_a_secret_again_of_the_producers_region() {
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         let value = json!("pw={{resolve:secretsmanager:s}}");
-        let found =
-            FoundValue { producer: far, value: value.clone(), text: None, provenance: None, patch: false };
+        let found = FoundValue {
+            producer: far,
+            value: value.clone(),
+            text: None,
+            provenance: None,
+            patch: false,
+            may_be_stabilizing: false,
+        };
         let node = found.node("X").unwrap();
         let [secret] = node.secrets()[..] else { panic!("one secret") };
         assert_eq!(secret.region.as_deref(), Some("eu-west-1"));
         assert_eq!(node.stored().unwrap(), value);
-        let number =
-            FoundValue { producer: key("P"), value: json!(0), text: None, provenance: None, patch: false };
+        let number = FoundValue {
+            producer: key("P"),
+            value: json!(0),
+            text: None,
+            provenance: None,
+            patch: false,
+            may_be_stabilizing: false,
+        };
         assert_eq!(number.node("X").unwrap(), Node::literal(&json!(0)));
     }
 
@@ -664,6 +681,7 @@ mod tests {
             text: None,
             provenance: None,
             patch: false,
+            may_be_stabilizing: false,
         };
         let error = masked.node("X").unwrap_err();
         assert_eq!(error.code(), Code::IntrinsicResolutionRefusalError);

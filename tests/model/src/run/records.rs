@@ -268,8 +268,14 @@ impl Run {
             let value = record.and_then(|record| record.export(name));
             let (record, value) = record.zip(value).ok_or_else(|| Error::new(Code::ExportNotFound, *name))?;
             let provenance = origins::find(record.origins(), name, &value).cloned();
-            let found =
-                FoundValue { producer: producer.clone(), value, text: None, provenance, patch: false };
+            let found = FoundValue {
+                producer: producer.clone(),
+                value,
+                text: None,
+                provenance,
+                patch: false,
+                may_be_stabilizing: false,
+            };
             imported.exports.insert((*name).to_owned(), found);
             imported.etags.insert(producer.clone(), record.etag());
         }

@@ -1,0 +1,52 @@
+//! Lets an importer wait for a resource of another stack on which AWS still works, such as a new distribution (requirement P31).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::engine::Engine;
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::plan::provenance::fingerprint;
+use crate::protocol::call::End;
+use crate::protocol::stabilization::Stabilization;
+use crate::references::export_state::lock_of;
+use crate::references::imported::Imported;
+
+impl Engine<'_> {
+    /// Waits until AWS has finished the resources behind the imported values. A stack must not build on one whose create may still
+    /// fail, because the next deploy of the producer would delete it.
+    pub(super) async fn wait_for_imports(&self, imported: &Imported) -> Result<End> {
+        for (producer, fingerprints) in unsure_resources(imported) {
+            let Some(record) = self.host.other_stack(&producer).await? else { continue };
+            for (logical_id, state) in record.resources() {
+                let Some(token) = state.stabilizing() else { continue };
+                if !fingerprints.contains(&fingerprint(state)) {
+                    continue;
+                }
+                let problem = match self.wait_for_stabilization(token).await? {
+                    Stabilization::Yes => continue,
+                    Stabilization::No => return Ok(End::Later),
+                    Stabilization::Failed => "AWS could not finish",
+                    Stabilization::Unknown => "AWS does not tell whether it has finished",
+                };
+                let message =
+                    format!("{problem} `{logical_id}` of {producer}, from which this stack imports");
+                return Err(Error::new(Code::ProvisioningFailed, message).hint(format!(
+                    "deploy `{}` again, which replaces a resource that has failed",
+                    producer.stack
+                )));
+            }
+        }
+        Ok(End::Done)
+    }
+}
+
+/// Returns the fingerprints of the imported resources that may not be finished, by their stacks.
+fn unsure_resources(imported: &Imported) -> BTreeMap<RecordKey, BTreeSet<&String>> {
+    let mut resources = BTreeMap::<_, BTreeSet<_>>::new();
+    for found in imported.exports.values().filter(|found| found.may_be_stabilizing) {
+        for fingerprint in found.provenance.iter().flat_map(|provenance| provenance.resources.keys()) {
+            resources.entry(lock_of(&found.producer)).or_default().insert(fingerprint);
+        }
+    }
+    resources
+}
