@@ -104,7 +104,7 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     // An import is measured without an index, then with one.
     size.run(&["forget"])?;
     let absent = size.requests("import")?;
-    // A listing confirms of each of the two documents that it is missing (rule L17). A scan asks only for one.
+    // A listing confirms of each of the two documents that it is missing (requirement L17). A scan asks only for one.
     let pages_without = f64::from(records.div_ceil(1000));
     exact("import, no index: LIST", absent.lists, pages_without + 2.0);
     exact("import, no index: GET of records", absent.reads, count);

@@ -16,7 +16,7 @@ const UNCHANGED: f64 = 2.5;
 const SIDE_BY_SIDE: f64 = 1.5;
 /// The seconds that an operation of Cloud Control takes in the measurement that imitates a real account.
 const OPERATION: f64 = 5.0;
-/// Rules F1 and F2: the bytes of a payload, and the events of an execution.
+/// Requirements F1 and F2: the bytes of a payload, and the events of an execution.
 pub(super) const PAYLOAD: f64 = 200_000.0;
 pub(super) const EVENTS: f64 = 25_000.0;
 

@@ -1,4 +1,4 @@
-//! Decides which resources may start although AWS still works on one that they need (rule P30).
+//! Decides which resources may start although AWS still works on one that they need (requirement P30).
 //!
 //! AWS works for minutes on some resources that others can use after a second. A load balancer takes two and
 //! a half minutes, and its listeners only need its ARN.

@@ -2,7 +2,7 @@
 //! tag.
 //!
 //! The handlers of CloudFormation wait 10 to 20 seconds until everybody knows a new resource. cdkd repeats the calls that come too
-//! early instead (rule P29).
+//! early instead (requirement P29).
 //!
 //! Source: Amazon EC2 API Reference.
 

@@ -1,5 +1,5 @@
 //! `AWS::IAM::InstanceProfile`. The handler of CloudFormation waits one to two minutes until EC2 knows the profile. cdkd repeats
-//! the calls that need it instead (rule P18).
+//! the calls that need it instead (requirement P18).
 //!
 //! Source: AWS IAM API Reference.
 

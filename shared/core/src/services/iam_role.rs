@@ -1,5 +1,5 @@
 //! `AWS::IAM::Role`. The handler of CloudFormation waits 16 seconds until other services know the role. cdkd repeats the calls
-//! that need the role instead (rule P18).
+//! that need the role instead (requirement P18).
 //!
 //! Source: AWS IAM API Reference.
 

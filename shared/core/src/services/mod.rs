@@ -274,7 +274,7 @@ pub fn has_everyday_updates(type_name: &str) -> bool {
     EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
 }
 
-/// Whether the releases whose journals name no providers have sent all calls of a type to Cloud Control.
+/// Whether the versions of cdkd whose journals name no providers have sent all calls of a type to Cloud Control.
 pub fn was_left_to_cloud_control(type_name: &str) -> bool {
     let later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
     has_everyday_updates(type_name) || later.iter().any(|known| known.name == type_name)
@@ -425,7 +425,7 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
 pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
 
 /// Whether a create has found that its resource exists, and could not ask who has made it. It may be the repeat of a call
-/// whose response was lost, so the failure has to name the resource (rule P2).
+/// whose response was lost, so the failure has to name the resource (requirement P2).
 fn has_unknown_maker(responses: &[ServiceResult], last: &Refusal) -> bool {
     let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
     !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))

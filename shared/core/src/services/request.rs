@@ -32,7 +32,7 @@ impl Service {
     /// Names an action that is sent only once. If its response is lost, the caller has to find out whether it took effect.
     ///
     /// The action that makes a resource is always one of these. If the client repeated it and was refused, nobody would know that
-    /// the first try may have left a resource (rule P2).
+    /// the first try may have left a resource (requirement P2).
     pub const fn action(self, name: &'static str) -> Action {
         Action { service: self, name, is_idempotent: false }
     }

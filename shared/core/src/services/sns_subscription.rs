@@ -82,7 +82,7 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
         return Err(refused("InvalidRequest", &message));
     }
     // One that nobody has confirmed does not count, because it delivers nothing and also outlives the stack that has made it
-    // (rule P20).
+    // (requirement P20).
     let is_same = |there: &Value| {
         is_confirmed(there)
             && has_same_protocol(there, subscription)
@@ -160,7 +160,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
     let Some(found) = found else { return Ok(()) };
     let is_pending = |entry: &Value| entry["key"] == "PendingConfirmation" && entry["value"] == "true";
     if items(&found, "Attributes").iter().any(is_pending) {
-        // SNS removes it after 48 hours, and not earlier (rule P20).
+        // SNS removes it after 48 hours, and not earlier (requirement P20).
         let message = format!("the subscription {arn} is pending confirmation");
         return Err(refused("InvalidRequest", &message));
     }

@@ -57,7 +57,7 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
         }
     }
     input["tags"] = tag_map(&items(queue, "Tags")).into();
-    // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (rule P17).
+    // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (requirement P17).
     let created = calls.call(Sqs.action("CreateQueue"), input)?;
     Ok(made(calls, &created["QueueUrl"]))
 }

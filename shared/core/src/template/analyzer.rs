@@ -15,14 +15,14 @@ use crate::secrets::{dynamic_reference, reference};
 pub(super) enum Context {
     /// A property of a resource or the value of an output.
     Value,
-    /// The name of an export, which must be known before anything is deployed (rule E30).
+    /// The name of an export, which must be known before anything is deployed (requirement E30).
     ExportName,
     /// The section `Conditions`.
     Condition,
     /// An argument that says what to read from another stack. It must be known before anything is deployed
-    /// (rule E30).
+    /// (requirement E30).
     ReadArgument,
-    /// Such an argument that may refer to pseudo parameters and to nothing else (rule G1).
+    /// Such an argument that may refer to pseudo parameters and to nothing else (requirement G1).
     LiteralReadArgument,
 }
 

@@ -1,4 +1,4 @@
-//! Gives each parameter of a template its value (rules T6, T9, T15, S17).
+//! Gives each parameter of a template its value (requirements T6, T9, T15, S17).
 
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ pub struct BoundParameters {
 
 impl BoundParameters {
     /// Gives the parameters of SSM types the values that were looked up. A parameter that only `Rules` use gets
-    /// none (rule A13).
+    /// none (requirement A13).
     ///
     /// # Errors
     /// Returns [`Code::InvalidParameter`] for a parameter that refers to a `SecureString`. CloudFormation
@@ -127,12 +127,12 @@ impl BoundParameters {
 }
 
 /// Gives each parameter the value from the first field of [`ParameterSources`] that has one, or else its
-/// default (rule T15).
+/// default (requirement T15).
 ///
 /// # Errors
 /// Returns all errors at once, and no error contains a value: [`Code::UnknownParameter`],
 /// [`Code::MissingParameter`], [`Code::InvalidParameter`], and [`Code::PlaintextSecretError`] for a `NoEcho`
-/// parameter whose value or default is plain text (rule S17). An empty string is allowed there.
+/// parameter whose value or default is plain text (requirement S17). An empty string is allowed there.
 pub fn bind(template: &Template, sources: &ParameterSources) -> Result<BoundParameters> {
     let root = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
     let mut errors = undeclared_parameters(template, sources, &root);

@@ -66,7 +66,7 @@ fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
         // cdkd evaluates the functions of this transform like all others.
         .filter(|name| *name != "AWS::LanguageExtensions" && !is_supported_macro(name))
         .map(|name| {
-            let message = format!("the macro `{name}` is not supported by this release");
+            let message = format!("the macro `{name}` is not supported by this version");
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", name.as_str())
@@ -168,7 +168,7 @@ fn check_resource<'t>(
     errors
 }
 
-/// Refuses the parts of `UpdatePolicy` and `CreationPolicy` that cdkd does not support (rule T20).
+/// Refuses the parts of `UpdatePolicy` and `CreationPolicy` that cdkd does not support (requirement T20).
 fn unsupported_policies<'r>(
     resource: &'r Resource,
     here: &'r Path<'r>,
@@ -178,7 +178,7 @@ fn unsupported_policies<'r>(
         let parts = policy.as_object().into_iter().flat_map(|parts| parts.keys());
         parts.filter(move |part| !is_supported(resource, attribute, part)).map(move |part| {
             let message =
-                format!("`{part}` in the `{attribute}` of a resource is not supported by this release");
+                format!("`{part}` in the `{attribute}` of a resource is not supported by this version");
             Error::new(Code::UnsupportedIntrinsic, message)
                 .hint(DEPLOY_WITH_CLOUDFORMATION)
                 .detail("fragment", part.as_str())
@@ -208,7 +208,7 @@ fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
         if found.is_empty() {
             analyzer.cross_stack_calls.iter().for_each(|read| read.check(scope, &mut found));
         }
-        // A literal name is used as it is, even if it looks like a dynamic reference (rule E3).
+        // A literal name is used as it is, even if it looks like a dynamic reference (requirement E3).
         if let Some(name) = output.export_name.as_ref().filter(|name| !name.is_string()) {
             let mut analyzer = Analyzer::new(template, scope.conditions, Context::ExportName);
             analyzer.visit_expression(name, &here.key("Export").key("Name"));

@@ -1,4 +1,4 @@
-//! Decides the conditions of a template, which may refer to each other in any order (rule T5).
+//! Decides the conditions of a template, which may refer to each other in any order (requirement T5).
 
 use indexmap::IndexMap;
 use serde_json::Value;

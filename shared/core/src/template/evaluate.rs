@@ -14,7 +14,7 @@ use crate::value::{Node, Text};
 
 /// Evaluates an expression from the resources or outputs of a template.
 ///
-/// A map is a function call if its only key is `Ref` or begins with `Fn::` (rule T5). Elements of lists and
+/// A map is a function call if its only key is `Ref` or begins with `Fn::` (requirement T5). Elements of lists and
 /// maps that evaluate to `AWS::NoValue` are left out.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 /// template order.
 ///
 /// A resource depends on the resources that its properties refer to, without the branches of `Fn::If` that
-/// are not taken (rule T2), and on those in its `DependsOn` whose condition is true (rule T13).
+/// are not taken (requirement T2), and on those in its `DependsOn` whose condition is true (requirement T13).
 ///
 /// # Errors
 /// Returns [`Code::CircularDependency`], which names the circle. Names that the template does not have are

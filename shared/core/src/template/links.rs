@@ -23,7 +23,7 @@ use crate::value::{Node, Reason};
 pub struct Links {
     /// The names of its exports.
     pub exports: BTreeSet<String>,
-    /// The names of the exports that it imports. They are in the same region as the stack (rule E32).
+    /// The names of the exports that it imports. They are in the same region as the stack (requirement E32).
     pub imports: BTreeSet<String>,
     /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
     pub outputs: BTreeSet<RecordKey>,

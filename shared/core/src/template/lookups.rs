@@ -15,7 +15,7 @@ use crate::value::{Piece, Secret};
 /// A question about the account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lookup {
-    /// The value of a dynamic reference to `ssm`, by its whole text `{{resolve:ssm:…}}` (rule S3).
+    /// The value of a dynamic reference to `ssm`, by its whole text `{{resolve:ssm:…}}` (requirement S3).
     Token(String),
     /// The value of an SSM parameter that a parameter of the template refers to: `/path/name` or
     /// `/path/name:version`.

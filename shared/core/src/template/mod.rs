@@ -180,7 +180,7 @@ pub struct PseudoParameters {
     /// `AWS::StackName`. Templates use it in names of resources, which may not contain the `~` that the
     /// recorded name of a nested stack has.
     pub stack_name: String,
-    /// `AWS::StackId`: an ARN with a UUID (rule T11).
+    /// `AWS::StackId`: an ARN with a UUID (requirement T11).
     pub stack_id: String,
     /// `AWS::NotificationARNs`
     pub notification_arns: Vec<String>,

@@ -1,4 +1,4 @@
-//! Evaluates the section `Outputs` (rules T10, E7, E31).
+//! Evaluates the section `Outputs` (requirements T10, E7, E31).
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub struct OutputValue {
     /// The value, which is always a [`Node::Text`]. Parts of it may be unknown.
     pub value: Node,
     /// The name of the export, if the output is exported. An output whose export name contains a secret is
-    /// not exported (rule E3). A literal name is used as it is, even if it looks like a dynamic reference.
+    /// not exported (requirement E3). A literal name is used as it is, even if it looks like a dynamic reference.
     pub export_name: Option<String>,
     /// An export name that contains a secret, with `***` in the place of the secret, for the warning that the
     /// output is not exported.
@@ -136,7 +136,7 @@ impl Template {
     /// Returns the logical ids that each output refers to, without those in branches of `Fn::If` that are not
     /// taken. Outputs whose condition is false are left out.
     ///
-    /// The caller uses this to find exports that refer to a resource that is about to be deleted (rule E24).
+    /// The caller uses this to find exports that refer to a resource that is about to be deleted (requirement E24).
     pub fn output_references<'t>(
         &'t self,
         conditions: &'t IndexMap<String, bool>,

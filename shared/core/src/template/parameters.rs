@@ -1,4 +1,4 @@
-//! Reads the declarations of parameters and checks values against their constraints (rule T9).
+//! Reads the declarations of parameters and checks values against their constraints (requirement T9).
 //!
 //! Source: AWS CloudFormation User Guide, "Parameters".
 

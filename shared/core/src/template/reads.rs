@@ -23,7 +23,7 @@ use crate::value::{Node, Reason, Text};
 /// An output of another stack that an `Fn::GetStackOutput` reads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OutputRead {
-    /// The stack that has the output. It is never the stack that reads (rule G2).
+    /// The stack that has the output. It is never the stack that reads (requirement G2).
     pub source: RecordKey,
     pub output: String,
     /// The role that cdkd assumes to read the record. The stack is in the account of this role.
@@ -47,7 +47,7 @@ impl fmt::Display for OutputRead {
     }
 }
 
-/// Which of the values that a run may change count as unknown (rule E47). Each doubt covers those before it.
+/// Which of the values that a run may change count as unknown (requirement E47). Each doubt covers those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
     /// What an update in place may well change, such as the response of a custom resource.
@@ -61,9 +61,9 @@ pub enum Doubt {
 /// Provides values of other stacks. Callers implement it with the records that they have read.
 ///
 /// Evaluation uses each value as it is, because only the caller knows whether text of the form
-/// `{{resolve:…}}` refers to a secret of the producer or is ordinary text (rules S6, S15).
+/// `{{resolve:…}}` refers to a secret of the producer or is ordinary text (requirements S6, S15).
 pub trait Imports {
-    /// Returns the value of an export of the region of the stack (rule E32).
+    /// Returns the value of an export of the region of the stack (requirement E32).
     fn import(&self, export: &str) -> Result<Node>;
 
     /// Returns the value of an output.
@@ -98,7 +98,7 @@ fn refused(function: &str, target: &str) -> Error {
 }
 
 /// The values of other stacks before any record is read. All are unknown strings, because outputs are always
-/// strings (rules T10, E17).
+/// strings (requirements T10, E17).
 pub(super) struct UnknownImports;
 
 impl Imports for UnknownImports {
@@ -163,7 +163,7 @@ impl Reads {
 /// # Errors
 /// Returns all errors in arguments of these reads at once; other errors of the template are reported by
 /// [`super::check()`]. [`Code::InvalidIntrinsic`] means that an argument has a wrong form, contains a secret
-/// or is not known before the deploy (rule E30), or that a role belongs to another partition (rule G11).
+/// or is not known before the deploy (requirement E30), or that a role belongs to another partition (requirement G11).
 pub fn reads(
     template: &Template,
     bound: &BoundParameters,
@@ -245,7 +245,7 @@ impl<'t> CrossStackCall<'t> {
 /// `AWS::NoValue`.
 ///
 /// The argument may not depend on resources or on other stacks, not even on values that are already on
-/// record. So it is known before anything is deployed (rule E30), and it is the same in every run.
+/// record. So it is known before anything is deployed (requirement E30), and it is the same in every run.
 pub(super) fn read_argument(
     function: &Function,
     subject: &str,
@@ -334,7 +334,7 @@ mod tests {
             ]
         );
         assert_eq!(found.exports["Vpc"][0].logical_id.as_deref(), Some("A"));
-        // Without `Region` and in upper case, the region of the stack is the same region (rules A15, G2).
+        // Without `Region` and in upper case, the region of the stack is the same region (requirements A15, G2).
         let [(output, places)] = found.outputs.iter().collect::<Vec<_>>()[..] else { panic!("one output") };
         assert_eq!(output.to_string(), "output `Vpcdev` of Net (eu-west-1)");
         assert_eq!(places.len(), 2);

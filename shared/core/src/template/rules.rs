@@ -2,7 +2,7 @@
 //!
 //! An assertion that depends on an unknown value is skipped. CDK's own rule `CheckBootstrapVersion` is an
 //! example: it depends on an SSM parameter that nothing else in the template uses, and cdkd does not look up
-//! a parameter for a rule alone (rule A13). What `Fn::RefAll`, `Fn::ValueOf` and `Fn::ValueOfAll` need is
+//! a parameter for a rule alone (requirement A13). What `Fn::RefAll`, `Fn::ValueOf` and `Fn::ValueOfAll` need is
 //! looked up.
 //!
 //! Source: AWS CloudFormation User Guide, "CloudFormation template Rules syntax", "Rule-specific intrinsic
@@ -505,7 +505,7 @@ mod tests {
             (json!({"Fn::And": [{"Fn::Equals": [env, "dev"]}, {"Fn::Equals": [env, "x"]}]}), Ok(false)),
             (json!({"Fn::Or": [{"Fn::Equals": [env, "dev"]}, {"Fn::Equals": [env, "x"]}]}), Ok(true)),
             (json!({"Fn::Equals": [{"Ref": "AWS::Region"}, "eu-west-1"]}), Ok(true)),
-            // An assertion about a secret or about a parameter that only rules use is skipped (rules S17,
+            // An assertion about a secret or about a parameter that only rules use is skipped (requirements S17,
             // A13).
             (json!({"Fn::Equals": [{"Ref": "Password"}, "x"]}), Ok(true)),
             (json!({"Fn::Not": [{"Fn::Contains": [["1", "2"], {"Ref": "BootstrapVersion"}]}]}), Ok(true)),

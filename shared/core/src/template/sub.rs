@@ -1,6 +1,6 @@
 //! Parses the string of an `Fn::Sub`.
 //!
-//! Source: AWS CloudFormation User Guide, "`Fn::Sub`" (rule T1).
+//! Source: AWS CloudFormation User Guide, "`Fn::Sub`" (requirement T1).
 
 /// A part of the string of an `Fn::Sub`.
 #[derive(Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //! CDK writes a secret as
 //! `{"Fn::Join": ["", ["{{resolve:secretsmanager:", {"Ref": "Secret"}, ":SecretString:pw::}}"]]}`. This is a
 //! dynamic reference because the template itself contains its beginning and its end. A value of a resource or
-//! a parameter may be in the middle of one, but cannot begin or end one (rule S15).
+//! a parameter may be in the middle of one, but cannot begin or end one (requirement S15).
 
 use std::ops::Range;
 

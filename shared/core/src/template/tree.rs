@@ -79,7 +79,7 @@ impl ValueSources<'static> {
 /// What an evaluation has to know of assets that were redirected to another storage.
 pub trait MovedAssets {
     /// Refuses a value that still refers to the old location of a redirected asset, where the asset may not
-    /// exist. An unknown part of a value is checked when it is known (rule A28).
+    /// exist. An unknown part of a value is checked when it is known (requirement A28).
     fn check_references(&self, value: &Node, place: &dyn Fn() -> TemplateLocation) -> Result<()>;
 
     /// Returns a stored value with the new locations, or `None` if it has no old ones.
@@ -203,7 +203,7 @@ impl<'t> StackTree<'t> {
             };
             let key = key_of(self.root.key, &path);
             let pseudo = PseudoParameters {
-                // Names of resources may contain this name, but no `~` (rule T11).
+                // Names of resources may contain this name, but no `~` (requirement T11).
                 stack_name: key.stack.as_str().replace('~', "-"),
                 stack_id: stack_id(&path),
                 ..self.root.pseudo.clone()
@@ -378,7 +378,7 @@ impl<'t> StackTree<'t> {
     }
 
     /// Returns the tags of the stack at a path. A nested stack has the tags of its parent, except those that
-    /// its own resource replaces (rule T12).
+    /// its own resource replaces (requirement T12).
     pub fn tags(&self, path: &str, known: ValueSources<'_>) -> Result<Map<String, Value>> {
         if path.is_empty() {
             return Ok(self.root.tags.clone());

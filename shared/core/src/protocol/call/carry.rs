@@ -25,7 +25,7 @@ const DENIALS: u32 = 2;
 /// `LAST_POLL`.
 const FIRST_POLL: u64 = 100;
 const LAST_POLL: u64 = 250;
-/// The margin for clocks that differ when a request is looked for by its time, in milliseconds (rule L9).
+/// The margin for clocks that differ when a request is looked for by its time, in milliseconds (requirement L9).
 const CLOCK_SKEW: i64 = 60_000;
 
 /// How a call with a stored intent ended.
@@ -47,7 +47,7 @@ pub enum Carried {
 pub struct Carry {
     budget: TimeBudget,
     intent: Intent,
-    /// Whether the resource went on record while AWS still worked on it (rule P30).
+    /// Whether the resource went on record while AWS still worked on it (requirement P30).
     is_on_record: bool,
     /// Whether the call was sent without a response. A refusal then does not prove that nothing has happened.
     may_have_arrived: bool,
@@ -214,7 +214,7 @@ impl Carry {
     }
 
     /// Takes the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
-    /// never the call (rule P1).
+    /// never the call (requirement P1).
     fn polled(mut self, now: i64, mut asked: Asked, response: ProviderResult<Progress>) -> Next<Self> {
         match response {
             Ok(mut progress) => {
@@ -393,8 +393,8 @@ impl Carry {
     }
 
     /// Takes the model of a resource after a create or an update. AWS may not find a new resource at once
-    /// (rule P19). If the resource cannot be read at all, it is put on record with what its identifier says
-    /// (rule P26).
+    /// (requirement P19). If the resource cannot be read at all, it is put on record with what its identifier says
+    /// (requirement P26).
     fn take_model(
         self,
         now: i64,
@@ -458,7 +458,7 @@ impl Carry {
         let Intent { operation, logical_id, type_name, .. } = &self.intent;
         if *operation == Operation::Delete {
             let identifier = self.own_identifier();
-            // A resource that does not exist counts as deleted (rule P4).
+            // A resource that does not exist counts as deleted (requirement P4).
             if Fault::of_code(code) == Fault::NotFound {
                 return self.done(&identifier, None);
             }

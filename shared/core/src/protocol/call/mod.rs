@@ -2,7 +2,7 @@
 //!
 //! No call is sent before its intent is stored. The request token is stored right after it, and the outcome
 //! last, together with the changes of the record. A call that was not answered is repeated under its own
-//! client token. One that failed is tried again under a new token (rules P1, P3, P7). [`Recover`] continues a
+//! client token. One that failed is tried again under a new token (requirements P1, P3, P7). [`Recover`] continues a
 //! call that a dead invocation left.
 
 use std::collections::BTreeMap;
@@ -35,21 +35,21 @@ mod verdict;
 
 /// How often a call is tried if AWS does not answer it.
 const TRIES: u32 = 12;
-/// How long a call is repeated while AWS throttles it, in milliseconds (rule P7).
+/// How long a call is repeated while AWS throttles it, in milliseconds (requirement P7).
 const THROTTLED: i64 = 600_000;
 /// The longest pause before it is repeated, in milliseconds.
 const THROTTLED_PAUSE: u64 = 2000;
-/// How long it may take until a role or policy of this run is visible everywhere, in milliseconds (rule P9).
+/// How long it may take until a role or policy of this run is visible everywhere, in milliseconds (requirement P9).
 const PROPAGATION: i64 = 120_000;
 /// The same for one that others have made. It is older, and the call may just as well be wrong.
 const PROPAGATION_OF_OTHERS: i64 = 15_000;
 /// The pause between two tries until then, in milliseconds.
 const PROPAGATES: u64 = 1000;
-/// How long it may take until all services know a new resource, in milliseconds (rule P29).
+/// How long it may take until all services know a new resource, in milliseconds (requirement P29).
 const PROPAGATION_TIME: i64 = 60_000;
 /// The pause between two tries until then, in milliseconds.
 const PROPAGATION_POLL: u64 = 1000;
-/// How long a call is repeated while others change the same function or API, in milliseconds (rule P17).
+/// How long a call is repeated while others change the same function or API, in milliseconds (requirement P17).
 const CONFLICTS: i64 = 240_000;
 /// How long Lambda may take to reactivate the handler of a custom resource, in milliseconds. Each invocation counts anew, so
 /// this has to be less than one has.
@@ -84,12 +84,12 @@ pub struct Request {
     pub latest: Option<String>,
     /// See [`Intent::denies_replacement`].
     pub denies_replacement: bool,
-    /// Whether the resource uses a role or policy that this run has created or changed (rule P18).
+    /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
     pub has_new_permissions: bool,
-    /// Whether the resource uses another one that this run has created (rule P29).
+    /// Whether the resource uses another one that this run has created (requirement P29).
     pub has_new_dependencies: bool,
     /// What the create of a resource waits for. With `Usable`, AWS may still work on it when the call ends
-    /// (rule P31).
+    /// (requirement P31).
     pub wait: Wait,
 }
 
@@ -130,7 +130,7 @@ pub struct TimeBudget {
     /// The name of the role with which Cloud Control acts.
     pub acting_role: String,
     /// Until when a delete is repeated while something still uses the resource, in milliseconds since 1970
-    /// (rule P27).
+    /// (requirement P27).
     pub in_use_until: i64,
 }
 
@@ -305,7 +305,7 @@ impl Machine for Call {
     }
 }
 
-/// The machine that finds out the outcome of a call that an earlier invocation or run left open (rules P1,
+/// The machine that finds out the outcome of a call that an earlier invocation or run left open (requirements P1,
 /// P10). It succeeds even if that call failed, because the step of the call then tries again.
 ///
 /// Fails with `UnknownOutcome` if the outcome can no longer be found out.

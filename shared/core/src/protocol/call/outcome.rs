@@ -11,7 +11,7 @@ use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
-/// there is nothing to delete (rule P8).
+/// there is nothing to delete (requirement P8).
 pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<String, Value>>) -> Vec<Change> {
     let in_stack = intent.provider.is_some_and(ProviderKind::has_own_stack);
     let mut changes = intent.then.clone();
@@ -70,7 +70,7 @@ fn physical_id(state: &ResourceState, identifier: &str) -> String {
 
 /// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
 /// a run that dies before the delete does not lose it. `named` is the identifier in the response, which may be an
-/// echo of somebody else's name, so the resource state says whether there is a proof (rule P2).
+/// echo of somebody else's name, so the resource state says whether there is a proof (requirement P2).
 pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<PendingDelete> {
     let identifier = named.or(intent.identifier.as_deref()).filter(|identifier| !identifier.is_empty())?;
     // Only Cloud Control names what it has not made, and a service that could not tell.

@@ -258,7 +258,7 @@ pub(crate) fn failed_call(
         _ => "the message comes from the AWS service; correct the cause and start the run again",
     };
     let (path, logical_id) = parts(id);
-    // The error names a nested stack by its record (rule E8).
+    // The error names a nested stack by its record (requirement E8).
     let nested = (!path.is_empty()).then(|| key_of(key, path).stack);
     let of = nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
     let error = Error::new(

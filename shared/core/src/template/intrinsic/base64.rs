@@ -31,7 +31,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         // to be encoded and stored.
         None => Err(Error::new(
             Code::UnsupportedIntrinsic,
-            "`Fn::Base64` of a string that contains a secret is not supported by this release",
+            "`Fn::Base64` of a string that contains a secret is not supported by this version",
         )
         .hint("let the program that uses the value read the secret itself")
         .detail("fragment", FUNCTION.name)

@@ -1,5 +1,5 @@
 //! `{"Fn::Cidr": [ipBlock, count, cidrBits]}` is a list of `count` adjacent CIDR blocks at the beginning of
-//! `ipBlock` (rule T4).
+//! `ipBlock` (requirement T4).
 //!
 //! `cidrBits` is the number of host bits of each block: 8 creates blocks of the size `/24`.
 //!

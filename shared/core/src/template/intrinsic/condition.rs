@@ -1,7 +1,7 @@
 //! `{"Condition": name}` is the value of the condition with this name.
 //!
 //! It is a function only in the section `Conditions`. Everywhere else a map with the key `Condition` is an
-//! ordinary map (rule T5).
+//! ordinary map (requirement T5).
 //!
 //! Source: AWS CloudFormation User Guide, "Condition functions".
 

@@ -3,7 +3,7 @@
 //! Each of the three arguments may be computed by a function. A fourth argument, `{"DefaultValue": value}`,
 //! is the result if the mapping does not have the value.
 //!
-//! Source: AWS CloudFormation User Guide, "`Fn::FindInMap`", "`Fn::FindInMap` enhancements" (rule T8).
+//! Source: AWS CloudFormation User Guide, "`Fn::FindInMap`", "`Fn::FindInMap` enhancements" (requirement T8).
 
 use serde_json::Value;
 

@@ -2,10 +2,10 @@
 //! another stack.
 //!
 //! Without `Region`, the other stack is in the same region. With `RoleArn`, it is in the account of that
-//! role. The arguments may not depend on resources (rule E30), and `RoleArn` may contain nothing but literal
-//! text and pseudo parameters, as CDK writes it (rule G1).
+//! role. The arguments may not depend on resources (requirement E30), and `RoleArn` may contain nothing but literal
+//! text and pseudo parameters, as CDK writes it (requirement G1).
 //!
-//! Source: AWS CloudFormation Template Reference Guide, "`Fn::GetStackOutput`" (rule G11).
+//! Source: AWS CloudFormation Template Reference Guide, "`Fn::GetStackOutput`" (requirement G11).
 
 use serde_json::Value;
 
@@ -269,7 +269,7 @@ mod tests {
             (arn(json!({"Ref": "Topic"})), "resource: `Topic`"),
             (json!({"Fn::GetAtt": "Topic.Arn"}), "resource: `Topic`"),
             (json!({"Fn::If": ["IsDev", "a", "b"]}), "literal"),
-            // Never across partitions (rule G11).
+            // Never across partitions (requirement G11).
             (json!("arn:aws-cn:iam::111122223333:role/reader"), "partition `aws-cn`"),
         ];
         for (role, message) in table {

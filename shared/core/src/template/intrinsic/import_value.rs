@@ -1,6 +1,6 @@
 //! `{"Fn::ImportValue": name}` is the value that another stack of the region exports under this name.
 //!
-//! The name may depend on parameters, pseudo parameters, mappings and conditions, but not on resources (rule
+//! The name may depend on parameters, pseudo parameters, mappings and conditions, but not on resources (requirement
 //! E30).
 //!
 //! Source: AWS CloudFormation User Guide, "`Fn::ImportValue`".
@@ -125,7 +125,7 @@ mod tests {
         }
         // An empty list becomes an empty string, and this becomes a list with one empty string, as in
         // CloudFormation. Such a value can only come from `Fn::GetStackOutput`, because an empty value cannot
-        // be exported (rule E31).
+        // be exported (requirement E31).
         assert_eq!(stack.stored(&json!({"Fn::Join": ["||", []]})), Ok(json!("")));
         assert_eq!(stack.stored(&split("None")), Ok(json!([""])));
         let again = |import: &str| json!({"Fn::Join": ["||", split(import)]});

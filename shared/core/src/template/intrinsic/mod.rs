@@ -90,7 +90,7 @@ pub(super) struct Call<'a> {
     pub argument: &'a Value,
 }
 
-/// Recognizes a function call: a map whose only key is `Ref` or begins with `Fn::` (rule T5).
+/// Recognizes a function call: a map whose only key is `Ref` or begins with `Fn::` (requirement T5).
 pub(super) fn call(map: &Map<String, Value>) -> Option<Call<'_>> {
     let mut entries = map.iter();
     let (name, argument) = entries.next()?;
@@ -178,11 +178,11 @@ const UNSUPPORTED: &[&str] = &[
     "Fn::ValueOfAll",
 ];
 
-/// The hint for a part of the template language that this release does not support.
+/// The hint for a part of the template language that this version does not support.
 pub(super) const DEPLOY_WITH_CLOUDFORMATION: &str =
-    "deploy this stack with CloudFormation until a later release of cdkd supports it";
+    "deploy this stack with CloudFormation until a later version of cdkd supports it";
 
-/// Returns the error for a function that is not supported (rule T8).
+/// Returns the error for a function that is not supported (requirement T8).
 pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
     if name.starts_with(LOOP_PREFIX) {
         return Error::new(Code::InvalidIntrinsic, format!("`{name}` cannot be used here"))
@@ -193,7 +193,7 @@ pub(super) fn unsupported(name: &str, at: &Path<'_>) -> Error {
             .place(&at.place());
     }
     let error = if UNSUPPORTED.contains(&name) {
-        Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this release"))
+        Error::new(Code::UnsupportedIntrinsic, format!("`{name}` is not supported by this version"))
             .hint(DEPLOY_WITH_CLOUDFORMATION)
     } else {
         Error::new(Code::UnsupportedIntrinsic, format!("CloudFormation has no function `{name}`"))

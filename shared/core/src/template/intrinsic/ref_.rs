@@ -1,6 +1,6 @@
 //! `{"Ref": name}` is the value of a parameter or pseudo parameter, or the id of a resource.
 //!
-//! Source: AWS CloudFormation User Guide, "Ref" and "Pseudo parameters reference" (rule T11).
+//! Source: AWS CloudFormation User Guide, "Ref" and "Pseudo parameters reference" (requirement T11).
 
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 //! - `${Name}` is replaced by the variable of this name in the map. If there is none, it is replaced by the
 //!   value of `{"Ref": "Name"}`.
 //! - `${Name.Attribute}` is replaced by the value of `Fn::GetAtt`.
-//! - `${!Name}` is replaced by the text `${Name}` (rule T1).
+//! - `${!Name}` is replaced by the text `${Name}` (requirement T1).
 //!
 //! Source: AWS CloudFormation User Guide, "`Fn::Sub`".
 

@@ -1,4 +1,4 @@
-//! Imports between the stacks of one tree (rule E40). No record has such an export before the first deploy, so its value
+//! Imports between the stacks of one tree (requirement E40). No record has such an export before the first deploy, so its value
 //! comes from the template that exports it, like an output of a nested stack.
 
 use indexmap::IndexMap;
@@ -18,7 +18,7 @@ pub(super) struct Export {
 
 impl StackTree<'_> {
     /// Finds the names that the stacks of the tree export, if some of them are nested. They depend neither on
-    /// resources nor on other stacks (rule E30). [`StackTree::check`] reports errors in them.
+    /// resources nor on other stacks (requirement E30). [`StackTree::check`] reports errors in them.
     pub(super) fn find_exports(&self) -> IndexMap<String, Export> {
         let mut exports = IndexMap::new();
         if self.stacks.len() < 2 {
@@ -34,7 +34,7 @@ impl StackTree<'_> {
         exports
     }
 
-    /// Returns the export of another stack of the tree than the one at `path` (rule E40).
+    /// Returns the export of another stack of the tree than the one at `path` (requirement E40).
     pub(super) fn export(&self, path: &str, name: &str) -> Option<&Export> {
         self.exports.get(name).filter(|export| export.path != path)
     }
