@@ -23,8 +23,12 @@ pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> 
             // A resource to retain stays in AWS wherever it is now.
             let is_retained = retained.all || retained.listed.iter().any(|id| names(id.as_str(), &to));
             let physical_id = left.state.physical_id();
-            let is_known =
-                moves.iter().any(|moved| moved.region == old.region && moved.physical_id == physical_id);
+            // A bucket and its policy have the same physical id.
+            let is_known = moves.iter().any(|moved| {
+                moved.region == old.region
+                    && moved.type_name == left.state.resource_type()
+                    && moved.physical_id == physical_id
+            });
             if is_retained || is_known || record.view(&home.logical_id).is_some() {
                 continue;
             }
@@ -59,4 +63,28 @@ fn place_of(
     }
     let state = there.view(&to.logical_id).filter(|state| state.has_same_id(&left.state))?;
     state.arrival().is_some_and(|arrival| !arrival.published).then(|| to.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::rollback::pending;
+    use crate::state::{Change, ResourceState};
+
+    #[test]
+    fn a_bucket_and_its_policy_both_go_back() {
+        let [old, new] = ["Old", "New"].map(|name| RecordKey::parse(name, "us-east-1").unwrap());
+        let mut record = Record::new(&old);
+        for (logical_id, type_name) in [("Files", "AWS::S3::Bucket"), ("Policy", "AWS::S3::BucketPolicy")] {
+            let to = ResourceLocation { stack: new.stack.clone(), logical_id: logical_id.to_owned() };
+            Change::Later(pending(logical_id, &ResourceState::new(type_name, "files").departed(&to)))
+                .apply(&mut record);
+        }
+        let moves =
+            taken_back(&[(&old, &record), (&new, &Record::new(&new))], &Retained { listed: &[], all: false });
+        assert_eq!(
+            moves.iter().map(|moved| moved.to.to_string()).collect::<Vec<_>>(),
+            ["Old.Files", "Old.Policy"]
+        );
+    }
 }
