@@ -606,3 +606,12 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
         [("Jobs", Operation::Delete, vec![]), ("Key", Operation::Delete, vec!["Jobs".to_owned()])]
     );
 }
+
+#[test]
+fn a_plan_warns_of_a_call_that_another_run_has_left_open() {
+    let resources = json!({"Jobs": queue("jobs")});
+    let mut stack = stack("Api", &resources, &resources);
+    stack.open_calls.insert("Jobs".to_owned());
+    let warnings = stack.plan(&Imported::default()).unwrap().plan.warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("has begun to change `Jobs`")), "{warnings:?}");
+}

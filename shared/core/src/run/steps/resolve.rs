@@ -456,8 +456,9 @@ impl UnplannedStack {
         }
         for id in &self.open_calls {
             plan.warnings.push(format!(
-"another run has begun to change `{id}`, and this plan does not know the result; a deploy finishes that change first, and may then have more to do"
-));
+                "another run has begun to change `{id}`, and this plan does not know the result; a deploy finishes that \
+                 change first, and may then have more to do"
+            ));
         }
         plan.imports = imported.clone();
         plan.kept.clone_from(&self.deployed.same);
