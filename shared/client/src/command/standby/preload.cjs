@@ -28,7 +28,10 @@ const lockFile = path.join(outdir, "synth.lock");
 /** The compiler of `ts-node`, if that runs the app. */
 const tsNode = Reflect.get(process, Symbol.for("ts-node.register.instance"));
 
-/** Does work that only saves time. The synthesis itself reports whatever is wrong. @param {() => unknown} work */
+/**
+ * Does work that only saves time. The synthesis itself reports whatever is wrong.
+ * @param {() => unknown} work
+ */
 function tryUnlessSaved(work) {
   try {
     if (!wasSaved()) work();
@@ -41,7 +44,10 @@ function stampOf(file) {
   return found && `${found.ino} ${found.ctimeMs} ${found.size}`;
 }
 
-/** Returns the files and the environment variables that some work has read, each with its state at that time. @param {() => void} work */
+/**
+ * Returns the files and the environment variables that some work has read, each with its state at that time.
+ * @param {() => void} work
+ */
 function recordInputs(work) {
   /** @type {Map<string, string | undefined>} */
   const files = new Map();
@@ -71,7 +77,10 @@ function recordInputs(work) {
   return { files, variables };
 }
 
-/** Reads a configuration of TypeScript and those that it extends, so that they count as inputs. @param {string} file */
+/**
+ * Reads a configuration of TypeScript and those that it extends, so that they count as inputs.
+ * @param {string} file
+ */
 function readConfiguration(file) {
   const [, extended = ""] = /"extends"\s*:\s*("[^"]*"|\[[^\]]*\])/.exec(fs.readFileSync(file, "utf8")) ?? [];
   for (const [, name] of extended.matchAll(/"([^"]+)"/g)) readConfiguration(createRequire(file).resolve(name));
@@ -88,7 +97,10 @@ function usedClasses() {
   return names;
 }
 
-/** @param {Settings} settings @param {Set<string>} classes */
+/**
+ * @param {Settings} settings
+ * @param {Set<string>} classes
+ */
 function loadLibraries({ entry, modules }, classes) {
   const load = createRequire(entry);
   // CDK loads most of its files only when they are used.
@@ -99,7 +111,10 @@ function loadLibraries({ entry, modules }, classes) {
   tryUnlessSaved(() => tsNode?.compile('import { Stack } from "aws-cdk-lib"; export const stack: Stack = new Stack();', imaginary));
 }
 
-/** Returns the templates of an assembly and of its stages. @type {(folder: string) => string[]} */
+/**
+ * Returns the templates of an assembly and of its stages.
+ * @type {(folder: string) => string[]}
+ */
 function templatesIn(folder) {
   return Object.values(readJson(path.join(folder, "manifest.json")).artifacts).flatMap(({ properties = {} }) => {
     if (properties.directoryName) return templatesIn(path.join(folder, properties.directoryName));
@@ -107,15 +122,23 @@ function templatesIn(folder) {
   });
 }
 
-/** Lets a validator of its own check some old templates, so that its WebAssembly is compiled and its schemas are unpacked. @param {Settings} settings */
+/**
+ * Lets CDK's validator check the old templates. Nearly all of its time goes into compiling the checks for their resource types. It
+ * keeps nothing but these, and compiles them again if the app has a further type.
+ * @param {Settings} settings
+ */
 function warmUpValidator({ entry }) {
   const { CloudFormationValidatePlugin } = createRequire(entry)("aws-cdk-lib");
-  const templatePaths = templatesIn(outdir).slice(0, 5);
+  const templatePaths = templatesIn(outdir);
   const stackTemplates = templatePaths.map((templatePath) => ({ templatePath, stackConstructPath: "Standby" }));
-  new CloudFormationValidatePlugin().validate({ templatePaths, stackTemplates });
+  CloudFormationValidatePlugin._singletonInstance().validate({ templatePaths, stackTemplates });
 }
 
-/** Blocks until a condition holds. Ends the process if `cdkdctl` has ended, or needs it no longer. @param {Settings} settings @param {() => boolean} isOver */
+/**
+ * Blocks until a condition holds. Ends the process if `cdkdctl` has ended, or needs it no longer.
+ * @param {Settings} settings
+ * @param {() => boolean} isOver
+ */
 function waitUntil({ parent }, isOver) {
   const never = new Int32Array(new SharedArrayBuffer(4));
   while (!isOver()) {
@@ -130,13 +153,19 @@ function waitUntil({ parent }, isOver) {
   }
 }
 
-/** Asks for a plain `cdk synth`, and does not return. An exit would make CDK print an error. @param {Settings} settings */
+/**
+ * Asks for a plain `cdk synth`, and does not return. An exit would make CDK print an error.
+ * @param {Settings} settings
+ */
 function giveUp(settings) {
   fs.writeFileSync(beside("outdated"), "");
   waitUntil(settings, () => false);
 }
 
-/** Locks the output folder again in the name of the CDK CLI. Returns false if somebody else uses it. @param {string} owner */
+/**
+ * Locks the output folder again in the name of the CDK CLI. Returns false if somebody else uses it.
+ * @param {string} owner
+ */
 function lockAgain(owner) {
   try {
     fs.writeFileSync(lockFile, owner, { flag: "wx" });
