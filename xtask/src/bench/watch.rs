@@ -1,7 +1,7 @@
 //! Measures what people wait for: the time from a save until the change is live, in the app of `cdk init` with five stacks.
 
 use std::process::Stdio;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cdkd_test_support::init_app::{InitApp, Runner, Watching};
 use cdkd_test_support::{LocalAws, Options};
@@ -62,10 +62,10 @@ impl Times {
         for run in 1..=RUNS {
             // This is the time in which the user types.
             watching.wait_until(|| app.is_standing_by())?;
-            new_code.push(time_save(&watching, IDLE, 1, || app.save_code(run))?);
+            new_code.push(time_save(&watching, IDLE, || app.save_code(run))?);
             check_live(&app, &watching, run, run - 1)?;
             watching.wait_until(|| app.is_standing_by())?;
-            new_stack.push(time_save(&watching, IDLE, 1, || app.save_greeting(run))?);
+            new_stack.push(time_save(&watching, IDLE, || app.save_greeting(run))?);
             check_live(&app, &watching, run, run)?;
         }
         Ok(Self {
@@ -91,34 +91,35 @@ impl Times {
 }
 
 fn cdk_watch(aws: &LocalAws) -> Result<f64, String> {
-    /// CDK prints this for each of the five stacks. The one with the function is the last.
+    /// CDK prints this after the last stack.
     const DEPLOYED: &str = "Total time";
     let app = InitApp::create(aws, "Cdk", Runner::Tsx)?;
     model_durations(aws, false)?;
     time(app.cdk()?.arg("bootstrap").stderr(Stdio::null()))?;
     time(app.cdk()?.args(["deploy", "--all", "--require-approval=never"]).stderr(Stdio::null()))?;
     let watching = app.start(app.cdk()?.args(["watch", "--all"]))?;
-    watching.wait_until(|| watching.count(DEPLOYED) == 5)?;
+    watching.wait_until(|| watching.count(DEPLOYED) == 1)?;
     model_durations(aws, true)?;
     let mut times = Vec::new();
     for run in 1..=RUNS {
-        times.push(time_save(&watching, DEPLOYED, 5, || app.save_code(run))?);
+        // CDK puts off a save that comes before it has wound up the last deploy.
+        std::thread::sleep(Duration::from_secs(1));
+        times.push(time_save(&watching, DEPLOYED, || app.save_code(run))?);
         check_live(&app, &watching, run, 0)?;
     }
     Ok(median(times))
 }
 
-/// Returns the seconds from a save until a text has been printed `times` more.
+/// Returns the seconds from a save until a text has been printed once more.
 fn time_save(
     watching: &Watching,
     text: &str,
-    times: usize,
     save: impl FnOnce() -> Result<(), String>,
 ) -> Result<f64, String> {
     let before = watching.count(text);
     let began = Instant::now();
     save()?;
-    watching.wait_until(|| watching.count(text) >= before + times)?;
+    watching.wait_until(|| watching.count(text) > before)?;
     Ok(began.elapsed().as_secs_f64())
 }
 
