@@ -244,6 +244,8 @@ impl App {
         // The tool has more ways to choose the folder. If it chose another one, an earlier assembly would be deployed.
         let folder = std::path::absolute(&self.assembly).map_err(|error| unusable(&self.assembly, &error))?;
         synth.arg("--output").arg(folder).env_remove("CDK_OUTPUT");
+        // The tool takes each variable that begins with `CDK` for a flag, and would warn of this one, which `npx cdkdctl` sets.
+        synth.env_remove("CDKD_PACKAGE");
         synth.args(self.options.app.iter().flat_map(|app| ["--app", app]));
         synth.args(self.options.context.iter().flat_map(|value| ["--context", value]));
         synth.args(output.verbose.then_some("--verbose")).args(&output.for_cdk);
