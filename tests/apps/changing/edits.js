@@ -36,7 +36,7 @@ function copyOf(source, rest) {
 }
 
 /** Returns a state with the kind of references that another one has, so that one stage keeps each kind. */
-const withReferencesOf = (other, { weak: _, ...state }) => (other.weak ? { ...state, weak: true } : state);
+const withReferencesOf = (other, { weak: _weak, ...state }) => (other.weak ? { ...state, weak: true } : state);
 
 module.exports = {
   // Functions

@@ -41,7 +41,7 @@ function addressOf(construct) {
 
 function describeStore(construct) {
   const [stack, id] = locate(construct);
-  const { Properties: { Tags, ...properties } = {} } = templateOf(stack).Resources[id];
+  const { Properties: { Tags: _tags, ...properties } = {} } = templateOf(stack).Resources[id];
   return { address: addressOf(construct), properties };
 }
 

@@ -165,7 +165,7 @@ fn run_end_to_end(mut check: Check) -> Outcome {
     check.run_aloud()
 }
 
-/// Runs the tests of the emulator. Without a name, also lints the templates and the state machines.
+/// Runs the tests of the emulator. Without a name, also lints the templates, the state machines and the JavaScript.
 fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
     workspace::python()?;
     let tool = |name: &str, program: &str, arguments: &[&str]| {
@@ -191,7 +191,34 @@ fn run_python(name: Option<&str>) -> Result<Vec<Outcome>, String> {
     for machine in ["deploy", "destroy", "drift", "plan", "scrub"] {
         machines.command.arg(without_variable_numbers(machine)?);
     }
-    Ok([emulator, templates, machines].map(Check::run_quietly).into())
+    let [lints, types] = checks_of_javascript()?;
+    Ok([emulator, templates, machines, lints, types].map(Check::run_quietly).into())
+}
+
+/// Returns the linter for all JavaScript and TypeScript, and the type check of the scripts that have annotations.
+fn checks_of_javascript() -> Result<[Check; 2], String> {
+    let packages = workspace::npm_packages_of("tests/typescript/tsx")?;
+    let node = workspace::node_folder()?.join("node");
+    let tool = |name: &str, program: &str, arguments: &[&str]| {
+        let mut command = Command::new(&node);
+        command.arg(packages.join(".bin").join(program)).args(arguments).current_dir(workspace::root());
+        Check { name: name.to_owned(), command }
+    };
+    let lints = tool("lints of JavaScript", "oxlint", &["--deny-warnings", "--ignore-pattern=**/cdk.out*"]);
+    let scripts =
+        ["shared/client/src/command/local/cfn_response.js", "shared/client/src/command/standby/preload.cjs"];
+    let mut types = tool("types of JavaScript", "tsc", &scripts);
+    types.command.args([
+        "--allowJs",
+        "--checkJs",
+        "--noEmit",
+        "--skipLibCheck",
+        "--strict",
+        "--module",
+        "nodenext",
+    ]);
+    types.command.args(["--types", "node", "--typeRoots"]).arg(packages.join("@types"));
+    Ok([lints, types])
 }
 
 /// Writes a copy of a state machine for `statelint`, and returns its path. The tool does not know that the

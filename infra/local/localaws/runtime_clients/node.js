@@ -54,7 +54,7 @@ async function loadHandler(name) {
   const found = candidates.find((candidate) => fs.existsSync(candidate));
   if (!found) throw named("Runtime.ImportModuleError", `Error: Cannot find module '${path.join(dir, file)}'`);
   const module = await import(pathToFileURL(found)).catch((error) => {
-    const isMissing = /MODULE_NOT_FOUND$/.test(error.code);
+    const isMissing = String(error.code).endsWith("MODULE_NOT_FOUND");
     throw isMissing ? named("Runtime.ImportModuleError", `Error: ${error.message}`) : error;
   });
   const find = (from) => exported.reduce((value, key) => value?.[key], from);

@@ -3,6 +3,14 @@
 exports.SUCCESS = "SUCCESS";
 exports.FAILED = "FAILED";
 
+/**
+ * @param {Record<string, string>} event
+ * @param {{ logStreamName: string, done: () => void }} context
+ * @param {string} status
+ * @param {unknown} data
+ * @param {string} [physicalId]
+ * @param {boolean} [noEcho]
+ */
 exports.send = async (event, context, status, data, physicalId, noEcho) => {
   const { StackId, RequestId, LogicalResourceId, ResponseURL } = event;
   const body = JSON.stringify({
