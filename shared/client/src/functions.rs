@@ -46,7 +46,7 @@ impl Client {
         }
         Err(match Fault::deserialize(&body) {
             Ok(fault) => of_cause(fault.error_type, fault.error_message),
-            Err(_) => Error::new("Unhandled", format!("`{function}` has failed: {body}")),
+            Err(_) => Error::of(Code::Unhandled, format!("`{function}` has failed: {body}")),
         })
     }
 

@@ -238,6 +238,16 @@ codes! {
     FileUnusable: Input,
     /// `cdkdctl doctor` has found something wrong with the installation.
     Unhealthy: Refused,
+    /// A function of cdkd has failed, and its response names no error.
+    Unhandled: Internal,
+    /// A scenario of `cdkdctl verify` has another result than it should have.
+    Unexpected: Internal,
+    /// A signal has stopped a scenario of `cdkdctl verify`.
+    Interrupted: Refused,
+    /// `cdkdctl verify` could not read a resource through Cloud Control.
+    NotRead: Service,
+    /// CloudFormation has refused or failed an operation of `cdkdctl verify`.
+    CloudFormation: Service,
 }
 
 /// The place in the user's documents that an error is about.

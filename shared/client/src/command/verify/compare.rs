@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::ResourceState;
 use cdkd_core::{provider, schema, services};
@@ -38,7 +39,7 @@ pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<
     let input = json!({ "TypeName": type_name, "Identifier": identifier });
     let service = "cloudcontrolapi";
     let action = "CloudApiService.GetResource";
-    let not_read = |why: &str| Error::new("NotRead", format!("`{identifier}` of type {type_name}: {why}"));
+    let not_read = |why: &str| Error::of(Code::NotRead, format!("`{identifier}` of type {type_name}: {why}"));
     match cdkd_http::json(client.config(), &client.region, service, action, &input).await {
         Ok(found) => {
             let text = found["ResourceDescription"]["Properties"].as_str().unwrap_or_default();

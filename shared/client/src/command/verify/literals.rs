@@ -6,6 +6,7 @@ use std::time::Duration;
 use aws_sdk_cloudformation::Client as CloudFormation;
 use aws_sdk_cloudformation::error::DisplayErrorContext;
 use cdkd_client::{Client, Error, Machine, Result};
+use cdkd_core::Code;
 use serde_json::{Value, json};
 
 pub const NAME: &str = "literals";
@@ -27,7 +28,7 @@ pub fn stacks(prefix: &str) -> [String; 2] {
 }
 
 fn failed(error: impl std::error::Error) -> Error {
-    Error::new("CloudFormation", DisplayErrorContext(error).to_string())
+    Error::of(Code::CloudFormation, DisplayErrorContext(error).to_string())
 }
 
 impl<'c> Literals<'c> {
@@ -57,7 +58,7 @@ impl<'c> Literals<'c> {
         self.run(Machine::Deploy, &json!({ "adopt": true, "stacks": [self.producer] })).await?;
         match self.destroy().await {
             Err(error) if error.code == "StackHasActiveImportsError" => Ok(()),
-            other => other.and(Err(Error::new("Unexpected", "the import has not protected its producer"))),
+            other => other.and(Err(Error::of(Code::Unexpected, "the import has not protected its producer"))),
         }
     }
 
@@ -89,7 +90,7 @@ impl<'c> Literals<'c> {
         self.created.push(name.clone());
         match self.settled(&name).await?.as_str() {
             "CREATE_COMPLETE" => Ok(()),
-            status => Err(Error::new("CloudFormation", format!("the stack `{name}` is {status}"))),
+            status => Err(Error::of(Code::CloudFormation, format!("the stack `{name}` is {status}"))),
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use cdkd_archive::Archive;
 use cdkd_client::{Client, Error, Machine, Outcome, Result};
+use cdkd_core::Code;
 use serde_json::{Value, json};
 
 use super::scenarios::{Course, Scenario};
@@ -63,8 +64,8 @@ impl ScenarioRun<'_> {
         if different.is_empty() {
             return Ok(());
         }
-        Err(Error::new(
-            "Unexpected",
+        Err(Error::of(
+            Code::Unexpected,
             format!("direct calls create other resources:\n{}", different.join("\n")),
         ))
     }
@@ -78,7 +79,7 @@ impl ScenarioRun<'_> {
             }
             self.clean_up().await?;
         }
-        Err(Error::new("Unexpected", "each run has done all of its work before it could be stopped"))
+        Err(Error::of(Code::Unexpected, "each run has done all of its work before it could be stopped"))
     }
 
     /// Starts a deploy, and stops it while it creates resources. Returns false if it has ended by itself.
@@ -160,8 +161,8 @@ impl ScenarioRun<'_> {
         if outcome == expected {
             return Ok(());
         }
-        Err(Error::new(
-            "Unexpected",
+        Err(Error::of(
+            Code::Unexpected,
             format!("the outcome of the step `{step}` is {outcome}, not `{expected}`"),
         ))
     }
@@ -183,14 +184,14 @@ impl ScenarioRun<'_> {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
             if self.scenario.course == Course::InOrder && began.elapsed() > LONGEST_IN_ORDER {
-                return Error::new(
-                    "Unexpected",
+                return Error::of(
+                    Code::Unexpected,
                     "the deploy does not end, so its stacks may wait for each other",
                 );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        Error::new("Interrupted", "the scenario was interrupted")
+        Error::of(Code::Interrupted, "the scenario was interrupted")
     }
 
     pub async fn clean_up(&mut self) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Checks that the secret of a sample app has reached its function, and nothing that cdkd stores.
 
 use cdkd_client::{Client, Error, Result};
+use cdkd_core::Code;
 use cdkd_core::local::FUNCTION;
 use cdkd_core::name::RecordKey;
 use cdkd_core::value::Secret;
@@ -12,7 +13,7 @@ const CLOCK_SKEW: i64 = 15 * 60;
 
 /// `began` is the time of the first deploy, in milliseconds since 1970.
 pub async fn search(client: &Client, stack: &str, began: i64) -> Result<()> {
-    let unexpected = |message: String| Error::new("Unexpected", message);
+    let unexpected = |message: String| Error::of(Code::Unexpected, message);
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let physical_id = |construct: &str| {
         let mut resources = record.resources();
