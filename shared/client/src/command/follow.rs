@@ -48,6 +48,8 @@ pub struct Ended {
     pub plan: Option<String>,
     /// Why the run has failed.
     pub error: Option<Error>,
+    /// Whether the run is a destroy that leaves all resources in AWS.
+    pub retains_all: bool,
 }
 
 impl Ended {
@@ -59,12 +61,18 @@ impl Ended {
             is_unreadable.then(|| {
                 Error::of(
                     Code::InvalidInput,
-                    "this release of `cdkdctl` cannot read the plan of the installed cdkd",
+                    "this version of `cdkdctl` cannot read the plan of the installed cdkd",
                 )
-                .hint("use the `cdkdctl` of the installed release")
+                .hint("use the `cdkdctl` of the installed version")
             })
         });
-        Self { error: error.map(|error| error.with_errors_of(&view.stacks)), view, result, plan }
+        Self {
+            error: error.map(|error| error.with_errors_of(&view.stacks)),
+            view,
+            result,
+            plan,
+            retains_all: false,
+        }
     }
 
     /// Returns the views of the plans of a dry run.
@@ -202,7 +210,8 @@ pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::O
     };
     let key = output.result.unwrap_or_else(|| format!("{folder}/result.json"));
     let result = read(&key).await.and_then(|text| serde_json::from_slice(&text).ok());
-    Ended::new(result.unwrap_or_else(|| outcome.output.clone()), plan, outcome.error.clone())
+    let ended = Ended::new(result.unwrap_or_else(|| outcome.output.clone()), plan, outcome.error.clone());
+    Ended { retains_all: outcome.input["retainAll"] == true, ..ended }
 }
 
 /// Reads how long steps took in earlier runs.

@@ -25,22 +25,29 @@ pub fn result(ended: &Ended, as_json: bool, terminal: &Terminal) -> String {
         return format!("{:#}", ended.result);
     }
     let was_stopped = ended.error.as_ref().is_some_and(|error| error.code == "ABORTED");
-    summary_of(&ended.view, was_stopped, terminal)
+    summary_of(&ended.view, RunFacts { was_stopped, retains_all: ended.retains_all }, terminal)
 }
 
 /// Describes each stack in a line, with its outputs below.
 pub fn summary(result: &ResultView, terminal: &Terminal) -> String {
-    summary_of(result, false, terminal)
+    summary_of(result, RunFacts::default(), terminal)
 }
 
-fn summary_of(result: &ResultView, was_stopped: bool, terminal: &Terminal) -> String {
+/// The facts about a run that change the words for its outcomes.
+#[derive(Clone, Copy, Default)]
+struct RunFacts {
+    was_stopped: bool,
+    retains_all: bool,
+}
+
+fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
     let waiting = result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
     for StackResult { summary, account, outputs, .. } in &result.stacks {
         let words = match summary.outcome {
             Outcome::NotStarted if waiting > LISTED => continue,
-            Outcome::Failed if was_stopped => "stopped",
-            outcome => outcome.in_words(),
+            Outcome::Failed if run.was_stopped => "stopped",
+            outcome => outcome.in_words_of_run(run.retains_all),
         };
         let outcome = terminal.paint_result(color_of(summary.outcome), words);
         let counts = counts_in_words(&summary.counts.unwrap_or_default());
@@ -175,19 +182,25 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
             None => stacks.join(" "),
         };
 
+        let StartDestroy { dry_run, retain_all, .. } = view(&row.input);
+        let plans_destroy = dry_run && row.result != "destroyed";
         let operation = match row.machine.trim_start_matches("cdkd-") {
             "deploy" if options.dry_run => "plan",
-            "destroy" if view::<StartDestroy>(&row.input).dry_run && row.result != "destroyed" => {
-                "plan to destroy"
-            }
+            "destroy" if plans_destroy && retain_all => "plan to stop managing",
+            "destroy" if plans_destroy => "plan to destroy",
+            "destroy" if retain_all => "stop managing",
             other => other,
+        };
+        let result = match row.result.as_str() {
+            "destroyed" => Outcome::Destroyed.in_words_of_run(retain_all),
+            other => status(other),
         };
         vec![
             short(&row.name).to_owned(),
             format_time(row.started * 1000),
             if started_by.is_empty() { "-".to_owned() } else { started_by },
             format!("{operation} {stacks}"),
-            status(&row.result).to_owned(),
+            result.to_owned(),
             row.ended.map_or_else(String::new, |ended| span(ended - row.started)),
         ]
     };
@@ -241,12 +254,13 @@ mod tests {
             json!({ "stack": format!("Web{number}"), "region": "eu-west-1", "outcome": outcome })
         };
         let result = view(&json!({ "stacks": (0..500).map(stack).collect::<Value>() }));
-        let told = summary_of(&result, true, &Terminal::plain());
+        let told =
+            summary_of(&result, RunFacts { was_stopped: true, retains_all: false }, &Terminal::plain());
         assert_eq!(told, "Web0 eu-west-1: stopped\n499 stacks: not started\n");
     }
 
     #[test]
-    fn an_outcome_of_a_later_release_is_no_success() {
+    fn an_outcome_of_a_later_version_is_no_success() {
         let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "paused" });
         let result: ResultView = view(&json!({ "stacks": [stack], "warnings": 5 }));
         assert_eq!(color_of(result.stacks[0].summary.outcome), Color::Yellow);
@@ -285,6 +299,27 @@ mod tests {
         assert_eq!(
             runs(&[row], false),
             "nightly-17  2026-11-30 20:25:52 UTC  ada  plan Web  planned  1 min 0 s\n"
+        );
+    }
+
+    #[test]
+    fn a_released_stack_is_called_destroyed_only_in_json() {
+        let rows = [RunRow {
+            name: "back".to_owned(),
+            machine: "cdkd-destroy",
+            started: 0,
+            ended: None,
+            input: json!({ "stacks": ["Web"], "retainAll": true }),
+            result: "destroyed".to_owned(),
+        }];
+        assert!(runs(&rows, false).contains("stop managing Web  no longer managed, kept in AWS"));
+        assert!(runs(&rows, true).contains(r#""result": "destroyed""#));
+
+        let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
+        let ended = Ended { retains_all: true, ..Ended::new(json!({ "stacks": [stack] }), None, None) };
+        assert_eq!(
+            result(&ended, false, &Terminal::plain()),
+            "Web eu-west-1: no longer managed, kept in AWS\n"
         );
     }
 }

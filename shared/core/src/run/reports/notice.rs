@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Cause, Code};
 use crate::name::RecordKey;
+use crate::run::steps::finish::Outcome;
 use crate::run::{Run, RunOperation};
 
 /// The most characters that a title may have, and the most that a description should have to be shown whole.
@@ -84,7 +85,10 @@ impl Notice {
             names = asked.filter_map(Value::as_str).map(str::to_owned).collect();
         }
         let has_failed = ended.status != "SUCCEEDED";
+        let retains_all = input["retainAll"] == true;
         let verb = match (run.operation, has_failed) {
+            (RunOperation::Destroy, false) if retains_all => "Stopped managing",
+            (RunOperation::Destroy, true) if retains_all => "Could not stop managing",
             (RunOperation::Destroy, false) => "Destroyed",
             (RunOperation::Destroy, true) => "Could not destroy",
             (_, false) if output["outcome"] == "unchanged" => "Nothing to change in",
@@ -96,7 +100,11 @@ impl Notice {
         let title = cut(&format!("{verb} {}", named(&names)), TITLE);
 
         let line = |entry: &Value| {
-            format!("{} ({}): {}", word(entry, "stack"), word(entry, "region"), word(entry, "outcome"))
+            let outcome = match entry["outcome"].as_str().unwrap_or_default() {
+                "destroyed" => Outcome::Destroyed.in_words_of_run(retains_all),
+                other => other,
+            };
+            format!("{} ({}): {outcome}", word(entry, "stack"), word(entry, "region"))
         };
         let mut lines: Vec<String> = summaries.iter().map(line).collect();
         let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
@@ -260,5 +268,16 @@ mod tests {
         let notice = Notice::of(&run("deploy"), &long).unwrap();
         let description = notice.chat["content"]["description"].as_str().unwrap();
         assert!(description.len() <= DESCRIPTION && description.ends_with("..."));
+    }
+
+    #[test]
+    fn a_released_stack_is_not_called_destroyed() {
+        let stack = json!({ "stack": "Web", "region": "eu-west-1", "outcome": "destroyed" });
+        let output = json!({ "outcome": "destroyed", "stacks": [stack] });
+        let notice =
+            Notice::of(&run("destroy"), &ended("SUCCEEDED", json!({ "retainAll": true }), output)).unwrap();
+        assert_eq!(notice.title, "Stopped managing Web");
+        assert_eq!(notice.text, "Web (eu-west-1): no longer managed, kept in AWS");
+        assert_eq!(notice.chat["metadata"]["additionalContext"]["outcome"], "destroyed");
     }
 }

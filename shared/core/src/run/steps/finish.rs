@@ -47,6 +47,15 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Returns the words for the outcome of a run that may have retained all resources, as the destroy within a release does.
+    /// "Destroyed" would make people fear for these.
+    pub const fn in_words_of_run(self, retains_all: bool) -> &'static str {
+        match self {
+            Self::Destroyed if retains_all => "no longer managed, kept in AWS",
+            _ => self.in_words(),
+        }
+    }
+
     pub const fn in_words(self) -> &'static str {
         match self {
             Self::Deployed => "deployed",

@@ -102,13 +102,18 @@ fn axis(scale: &Scale, grid: i64) -> String {
     times.map(line).collect()
 }
 
+/// Whether all of these steps leave their resources in AWS.
+fn only_retain<'b>(mut bars: impl Iterator<Item = &'b Bar<'b>>) -> bool {
+    bars.all(|bar| bar.step.operation == Work::Retain)
+}
+
 fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
     let stacks: BTreeSet<usize> = timeline.bars.iter().map(|bar| bar.stack).collect();
     let path: Vec<&Bar<'_>> = timeline.critical_path.iter().filter_map(|at| timeline.bars.get(*at)).collect();
     let mut out = format!(
         "<p><b>{}</b> ({}) worked on {} in {} for <b>{}</b>. It began at {}.</p>\n",
         escaped(&result.run.name),
-        result.outcome.in_words(),
+        result.outcome.in_words_of_run(only_retain(timeline.bars.iter())),
         resources(timeline.bars.iter()),
         several(stacks.len(), "stack"),
         duration(scale.length),
@@ -168,7 +173,7 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
          <small>{} · {} · {}</small></label></th><td><div class=\"area\">{}</div></td></tr>\n",
         escaped(stack.summary.stack.as_str()),
         escaped(stack.summary.region.as_str()),
-        stack.summary.outcome.in_words(),
+        stack.summary.outcome.in_words_of_run(only_retain(bars())),
         resources(bars()),
         span(scale, start, end),
     );
