@@ -75,7 +75,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         revisions.write_entry(key, entry).await
     };
     let (resolved, (), ()) = futures::try_join!(
-        write(invocation, run, &stack, planned.document(&run.execution)),
+        write(invocation, run, &stack, planned.document(&run.execution).with_deleted_paths(&unplanned)),
         noted,
         invocation.state.log_release(release.as_ref())
     )?;

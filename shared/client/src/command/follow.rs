@@ -13,7 +13,7 @@ use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackOfLevel;
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::run::reports::progress::Progress;
-use cdkd_core::run::reports::result::{OutputView, ResultView, view};
+use cdkd_core::run::reports::result::{OutputView, PlanView, ResultView, view};
 use cdkd_core::run::steps::apply::{DoneStep, Work};
 use cdkd_core::run::steps::finish::StackResult;
 use cdkd_core::run::steps::prepare::Prepared;
@@ -182,6 +182,7 @@ pub async fn follow_with(
     if work.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
         work.constructs.stacks.extend(constructs(client, &folder).await.stacks);
     }
+    work.name_deleted_in_result(client, &folder, &ended.view.stacks).await;
     // The last steps, and all of a quick run, were never in a document of the progress.
     for line in work.last_news(&ended.view.stacks, terminal) {
         terminal.row(&line);
@@ -290,6 +291,7 @@ pub async fn steps_of_ended(
 ) -> Vec<String> {
     let mut view = RunView::default();
     let progress = progress(client, folder, &mut view).await.unwrap_or_default();
+    view.name_deleted_in_result(client, folder, &ended.view.stacks).await;
     // These lines are results, which have other colors than the progress.
     let terminal = &terminal.for_results();
     let mut lines = view.last_news(&ended.view.stacks, terminal);
@@ -306,11 +308,8 @@ pub async fn steps_of_ended(
 }
 
 /// Reads what the run does in each of its stacks.
-async fn progress(
-    client: &Client,
-    folder: &str,
-    RunView { stacks, constructs: names, notes, awaits_warnings, .. }: &mut RunView,
-) -> Result<Vec<(String, Progress)>> {
+async fn progress(client: &Client, folder: &str, view: &mut RunView) -> Result<Vec<(String, Progress)>> {
+    let RunView { stacks, constructs: names, notes, awaits_warnings, .. } = view;
     if stacks.is_none() {
         let config = config_of_run(client, folder).await?;
         notes.extend(config.as_ref().and_then(note_on_alarms));
@@ -326,12 +325,24 @@ async fn progress(
         notes.extend(warnings);
         *awaits_warnings = false;
     }
-    let mut found = Vec::new();
+    let mut found = Vec::<(String, Progress)>::new();
     for stack in stacks.iter().flatten() {
         let document = client.document(&format!("{folder}/{stack}/progress.json")).await?;
         found.extend(document.and_then(|text| Some((stack.clone(), serde_json::from_slice(&text).ok()?))));
     }
+    for (stack, progress) in &found {
+        let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
+        let mut deleted = deleted_ids(&progress.ended, &progress.failed);
+        deleted.extend(running.map(|step| step.logical_id.as_str()));
+        view.name_deleted(client, folder, stack, &deleted).await;
+    }
     Ok(found)
+}
+
+/// Returns the logical ids of the resources that these steps have deleted, or have failed to delete.
+fn deleted_ids<'s>(done: &'s [DoneStep], failed: &'s [DoneStep]) -> Vec<&'s str> {
+    let deletes = done.iter().chain(failed).filter(|step| step.operation == Work::Delete);
+    deletes.map(|step| step.logical_id.as_str()).collect()
 }
 
 /// What a run has done so far.
@@ -346,11 +357,36 @@ struct RunView {
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
     constructs: Constructs,
+    /// The stacks whose plans were read for the construct paths of deleted resources.
+    read_plans: BTreeSet<String>,
     /// The steps that were printed, as stack, logical id and start.
     printed: BTreeSet<(String, String, i64)>,
 }
 
 impl RunView {
+    /// Reads the construct paths of deleted resources from the plan of their stack. A plan is large, so it is read only if a path
+    /// is missing, and only once.
+    async fn name_deleted(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
+        let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
+        if !lacks_path || self.read_plans.contains(stack) {
+            return;
+        }
+        let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
+        let plan: PlanView = document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        self.constructs.add_paths(stack, plan.deleted_paths);
+        // The end of the run may cancel the read, so the plan counts as read only now.
+        self.read_plans.insert(stack.to_owned());
+    }
+
+    /// Does the same for the stacks in `result.json`.
+    async fn name_deleted_in_result(&mut self, client: &Client, folder: &str, stacks: &[StackResult]) {
+        for StackResult { summary, steps, failed, .. } in stacks {
+            let stack = format!("{}/{}", summary.stack, summary.region);
+            let deleted = deleted_ids(steps.as_deref().unwrap_or_default(), failed);
+            self.name_deleted(client, folder, &stack, &deleted).await;
+        }
+    }
+
     /// Takes what `progress.json` of a stack says, and prints what is new.
     fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
         for line in self.news(stack, &progress, now(), terminal) {

@@ -37,6 +37,14 @@ impl Constructs {
             .map_or(logical_id, |construct| &construct.path)
     }
 
+    /// Adds construct paths by the ids of resources. A path that is known already stays. `stack` is `name/region`.
+    pub fn add_paths(&mut self, stack: &str, paths: BTreeMap<String, String>) {
+        let known = self.stacks.entry(stack.to_owned()).or_default();
+        for (id, path) in paths {
+            known.entry(id).or_insert(Construct { path, source: None });
+        }
+    }
+
     /// Returns the construct paths of a stack's resources by their ids.
     pub fn paths(&self, key: &RecordKey) -> impl Iterator<Item = (String, String)> {
         self.stacks

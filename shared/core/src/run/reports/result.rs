@@ -1,5 +1,7 @@
-//! What a client reads of `result.json` and of the output of an execution. The installation may be of another release than the
+//! What a client reads of `result.json` and of the output of an execution. The installation may be of another version than the
 //! client, so every field is optional, and one that cannot be read does not hide the others.
+
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -52,6 +54,13 @@ pub struct AssetCounts {
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct DestroyView {
     pub refusals: Vec<Cause>,
+}
+
+/// The part of a stack's `plan.json` that the progress needs.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PlanView {
+    pub deleted_paths: BTreeMap<String, String>,
 }
 
 /// Reads a view of a document. One that has another form gives an empty view.

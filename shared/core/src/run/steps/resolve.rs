@@ -74,6 +74,9 @@ pub struct PlanDocument {
     pub follows_permissions: bool,
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
+    /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
+    #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted_paths: BTreeMap<String, String>,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (rule E3). They are null for a
@@ -122,10 +125,20 @@ impl PlanDocument {
             retired: plan.retired,
             follows_permissions: plan.follows_permissions,
             awaits_dependents: plan.awaits_dependents,
+            deleted_paths: BTreeMap::new(),
             counts,
             warnings: plan.warnings,
             outputs,
         }
+    }
+
+    /// Adds the construct paths that the resources to delete had in the last deploy.
+    #[must_use]
+    pub fn with_deleted_paths(mut self, stack: &UnplannedStack) -> Self {
+        let mut paths = stack.deployed_paths();
+        self.deleted_paths =
+            self.deletes.iter().filter_map(|step| paths.remove_entry(&step.logical_id)).collect();
+        self
     }
 
     pub fn into_plan(self) -> Plan {
