@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 MEASURE = (Path(__file__).parent / "measure.js").read_text()
-WIDTHS = (1280, 600)
+WIDTHS = (1400, 1280, 600)
 
 
 def chromium(profile, width, *arguments):

@@ -17,6 +17,25 @@
   for (const text of all(".box text")) {
     if (box(text).right > box(text.parentNode.querySelector("rect")).right) faults.push(`"${text.textContent}" leaves its box`);
   }
+  const stacks = all(".box").map((stack) => [stack.querySelector("text").textContent, box(stack.querySelector("rect"))]);
+  for (const arrow of all(".canvas .line")) {
+    const toWindow = arrow.getScreenCTM();
+    const length = arrow.getTotalLength();
+    for (let along = 0; along < length; along += 8) {
+      const { x, y } = arrow.getPointAtLength(along).matrixTransform(toWindow);
+      const crossed = stacks.find(([, place]) => overlap({ left: x, right: x, top: y, bottom: y }, place));
+      if (crossed) {
+        faults.push(`an arrow runs through "${crossed[0]}"`);
+        break;
+      }
+    }
+  }
+  // In a narrow window the graph scrolls, because it would be too small to read.
+  if (innerWidth >= 1200) {
+    for (const canvas of all(".canvas")) {
+      if (canvas.scrollWidth > canvas.clientWidth) faults.push("the graph is cut off");
+    }
+  }
   for (const cell of all("td")) {
     const range = document.createRange();
     range.selectNodeContents(cell);

@@ -1,11 +1,14 @@
 //! Arranges the boxes of the drawing in columns. A stack stands to the right of those from which it reads.
+//!
+//! A line that skips a column gets a lane between the boxes of that column, as in Sugiyama's layered drawings. Lines bend only in the
+//! gaps between columns, so none runs through a box.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Drawing;
+use super::{Drawing, Kind};
 
-/// The place of a box, in pixels.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// The place of a box or a lane, in pixels.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Spot {
     pub x: f64,
     pub y: f64,
@@ -19,102 +22,116 @@ const MARGIN: f64 = 24.0;
 /// The number of passes that move boxes close to those with which they are linked.
 const SWEEPS: usize = 6;
 
-/// Returns the place of each box that a line touches, by its position in the drawing, and the total size.
-pub(super) fn spots(drawing: &Drawing<'_>) -> (BTreeMap<usize, Spot>, (f64, f64)) {
-    let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    let mut near: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    for (from, to, ..) in drawing.lines.keys() {
-        reads.entry(*from).or_default().push(*to);
-        reads.entry(*to).or_default();
-        near.entry(*from).or_default().push(*to);
-        near.entry(*to).or_default().push(*from);
-    }
-    let columns = columns(&reads);
-    let mut rows: Vec<Vec<usize>> = Vec::new();
-    for (at, column) in &columns {
-        rows.resize_with(rows.len().max(column + 1), Vec::new);
-        if let Some(row) = rows.get_mut(*column) {
-            row.push(*at);
-        }
-    }
-    order(&mut rows, &near);
-    let mut spots = BTreeMap::new();
-    let mut x = MARGIN;
-    let mut height = 0.0_f64;
-    let tallest = rows.iter().map(Vec::len).max().unwrap_or(0);
-    for row in &rows {
-        let width = row.iter().map(|at| width(drawing, *at)).fold(0.0, f64::max);
-        // Short columns are centered beside tall ones, but begin on the first screen.
-        let mut y = MARGIN + step((tallest - row.len()).min(8)) / 2.0;
-        for at in row {
-            spots.insert(*at, Spot { x, y, width });
-            y += HEIGHT + GAP;
-            height = height.max(y);
-        }
-        x += width + BETWEEN;
-    }
-    (spots, ((x - BETWEEN + MARGIN).max(MARGIN), height + MARGIN - GAP))
+/// How far a short column may begin below a tall one, so that it is on the first screen.
+const LOWEST_START: f64 = 248.0;
+
+/// A part of a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Slot {
+    /// The box with this position in the drawing.
+    Box(usize),
+    /// The room in which lines cross a column. Those that look alike and lead to the same box share it.
+    Lane { column: usize, to: usize, kind: Kind, has_trouble: bool },
 }
 
-/// Returns the height of this many boxes with their gaps.
-fn step(count: usize) -> f64 {
-    f64::from(u32::try_from(count).unwrap_or(u32::MAX)) * (HEIGHT + GAP)
+impl Slot {
+    /// Returns the height with the gap below it.
+    const fn height(self) -> f64 {
+        match self {
+            Self::Box(_) => HEIGHT + GAP,
+            Self::Lane { .. } => GAP,
+        }
+    }
+}
+
+/// The places of all boxes that a line touches, and of the lanes between them.
+pub(super) struct Layout {
+    pub spots: BTreeMap<Slot, Spot>,
+    /// For each line of the drawing, the slots that it passes from right to left. The first and the last one are boxes.
+    pub chains: Vec<Vec<Slot>>,
+    pub width: f64,
+    pub height: f64,
+}
+
+impl Layout {
+    pub fn of(drawing: &Drawing<'_>) -> Self {
+        let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for (from, to, ..) in drawing.lines.keys() {
+            reads.entry(*from).or_default().push(*to);
+        }
+        let column_of = columns(&reads);
+        let chains = chains(drawing, &column_of);
+
+        let mut near: BTreeMap<Slot, BTreeSet<Slot>> = BTreeMap::new();
+        for chain in &chains {
+            for (right, left) in chain.iter().zip(chain.iter().skip(1)) {
+                near.entry(*right).or_default().insert(*left);
+                near.entry(*left).or_default().insert(*right);
+            }
+        }
+        let mut by_column: BTreeMap<usize, Vec<Slot>> = BTreeMap::new();
+        for slot in near.keys() {
+            let column = match slot {
+                Slot::Box(at) => column_of.get(at).copied().unwrap_or_default(),
+                Slot::Lane { column, .. } => *column,
+            };
+            by_column.entry(column).or_default().push(*slot);
+        }
+        let mut columns: Vec<Vec<Slot>> = by_column.into_values().collect();
+        order(&mut columns, &near);
+
+        let tallest = columns.iter().map(|column| height_of(column)).fold(0.0, f64::max);
+        let mut spots = BTreeMap::new();
+        let mut x = MARGIN;
+        for column in &columns {
+            let width = column.iter().map(|slot| width(drawing, *slot)).fold(0.0, f64::max);
+            let mut y = MARGIN + ((tallest - height_of(column)) / 2.0).min(LOWEST_START);
+            for slot in column {
+                spots.insert(*slot, Spot { x, y, width });
+                y += slot.height();
+            }
+            x += width + BETWEEN;
+        }
+        Self { spots, chains, width: x - BETWEEN + MARGIN, height: MARGIN + tallest - GAP + MARGIN }
+    }
+
+    /// Returns the places of the boxes with their positions in the drawing.
+    pub fn boxes(&self) -> impl Iterator<Item = (usize, Spot)> {
+        self.spots.iter().filter_map(|(slot, spot)| match slot {
+            Slot::Box(at) => Some((*at, *spot)),
+            Slot::Lane { .. } => None,
+        })
+    }
+}
+
+fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<Slot>> {
+    let column = |at: usize| column_of.get(&at).copied().unwrap_or_default();
+    let mut chains = Vec::new();
+    for &(from, to, kind, trouble) in drawing.lines.keys() {
+        // The line that closes a circle leads to the right.
+        let (right, left) = if column(from) < column(to) { (to, from) } else { (from, to) };
+        let mut chain = vec![Slot::Box(right)];
+        for column in (column(left) + 1..column(right)).rev() {
+            chain.push(Slot::Lane { column, to, kind, has_trouble: trouble.is_some() });
+        }
+        chain.push(Slot::Box(left));
+        chains.push(chain);
+    }
+    chains
+}
+
+fn height_of(column: &[Slot]) -> f64 {
+    column.iter().map(|slot| slot.height()).sum()
 }
 
 /// Returns a width that is enough for the name, and for the region with a note in smaller letters.
-fn width(drawing: &Drawing<'_>, at: usize) -> f64 {
+fn width(drawing: &Drawing<'_>, slot: Slot) -> f64 {
     const NOTE: usize = 18;
+    let Slot::Box(at) = slot else { return 0.0 };
     let wide = |letters: usize, each: f64| f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * each;
     let Some((place, _)) = drawing.places.get(at) else { return 0.0 };
     let name = wide(place.short_name().chars().count(), 7.6);
     name.max(wide(place.region.chars().count() + NOTE, 6.2)) + 24.0
-}
-
-/// The two ends of a line: `from` is at the stack that reads, `to` at the one from which it reads.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Ends {
-    pub from: (f64, f64),
-    pub to: (f64, f64),
-}
-
-/// The positions of a stack and of the one from which it reads.
-type Pair = (usize, usize);
-
-/// Returns the ends of all lines in the order of the drawing. They are spread along the sides of the boxes,
-/// so that no line lies on another.
-pub(super) fn ends(drawing: &Drawing<'_>, spots: &BTreeMap<usize, Spot>) -> Vec<Ends> {
-    let pairs: Vec<Pair> = drawing.lines.keys().map(|(from, to, ..)| (*from, *to)).collect();
-    let y = |at: usize| spots.get(&at).map_or(0.0, |spot| spot.y);
-    // The lines are grouped by the box at one end and sorted by the height of the box at the other end.
-    let along = |side: fn(Pair) -> Pair| -> Vec<f64> {
-        let mut at_box: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-        for (line, pair) in pairs.iter().enumerate() {
-            at_box.entry(side(*pair).0).or_default().push(line);
-        }
-        let mut heights = vec![0.0; pairs.len()];
-        for (here, mut lines) in at_box {
-            let other = |line: &usize| pairs.get(*line).map_or(0.0, |pair| y(side(*pair).1));
-            lines.sort_by(|a, b| other(a).total_cmp(&other(b)));
-            let share = HEIGHT / f64::from(u32::try_from(lines.len() + 1).unwrap_or(u32::MAX));
-            for (number, line) in (1_u32..).zip(lines) {
-                if let Some(height) = heights.get_mut(line) {
-                    *height = y(here) + share * f64::from(number);
-                }
-            }
-        }
-        heights
-    };
-    let leaving = along(|pair| pair);
-    let arriving = along(|(from, to)| (to, from));
-    pairs
-        .iter()
-        .zip(leaving.into_iter().zip(arriving))
-        .map(|((from, to), (leaves, arrives))| {
-            let left = spots.get(from).map_or(0.0, |spot| spot.x);
-            let right = spots.get(to).map_or(0.0, |spot| spot.x + spot.width);
-            Ends { from: (left, leaves), to: (right, arrives) }
-        })
-        .collect()
 }
 
 /// Returns the column of each box: one more than the highest column of those from which it reads. Only
@@ -149,28 +166,31 @@ fn columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
     done
 }
 
-/// Moves each box near the middle of its linked boxes: by columns from the left, then from the right, and so on.
-fn order(rows: &mut [Vec<usize>], near: &BTreeMap<usize, Vec<usize>>) {
-    let mut height: BTreeMap<usize, f64> = BTreeMap::new();
-    let place = |row: &[usize], height: &mut BTreeMap<usize, f64>| {
-        let middle = step(row.len()) / 2.0;
-        height.extend(row.iter().enumerate().map(|(index, at)| (*at, step(index) - middle)));
+/// Moves each slot near the middle of its linked slots: by columns from the left, then from the right, and so on.
+fn order(columns: &mut [Vec<Slot>], near: &BTreeMap<Slot, BTreeSet<Slot>>) {
+    let mut middles: BTreeMap<Slot, f64> = BTreeMap::new();
+    let place = |column: &[Slot], middles: &mut BTreeMap<Slot, f64>| {
+        let mut top = -height_of(column) / 2.0;
+        for slot in column {
+            middles.insert(*slot, top + slot.height() / 2.0);
+            top += slot.height();
+        }
     };
-    for row in rows.iter() {
-        place(row, &mut height);
+    for column in columns.iter() {
+        place(column, &mut middles);
     }
     for sweep in 0..SWEEPS {
-        for number in 0..rows.len() {
-            let number = if sweep % 2 == 0 { number } else { rows.len() - 1 - number };
-            let Some(row) = rows.get_mut(number) else { continue };
-            let wish = |at: &usize| {
-                let others = near.get(at).into_iter().flatten();
-                let all: Vec<f64> = others.filter_map(|other| height.get(other).copied()).collect();
+        for number in 0..columns.len() {
+            let number = if sweep % 2 == 0 { number } else { columns.len() - 1 - number };
+            let Some(column) = columns.get_mut(number) else { continue };
+            let barycenter = |slot: &Slot| {
+                let others = near.get(slot).into_iter().flatten();
+                let all: Vec<f64> = others.filter_map(|other| middles.get(other).copied()).collect();
                 let count = f64::from(u32::try_from(all.len()).unwrap_or(u32::MAX)).max(1.0);
                 all.iter().sum::<f64>() / count
             };
-            row.sort_by(|a, b| wish(a).total_cmp(&wish(b)).then(a.cmp(b)));
-            place(row, &mut height);
+            column.sort_by(|a, b| barycenter(a).total_cmp(&barycenter(b)).then(a.cmp(b)));
+            place(column, &mut middles);
         }
     }
 }
@@ -184,7 +204,9 @@ mod tests {
     fn readers_stand_to_the_right_of_what_they_read_and_nothing_overlaps() {
         let picture = sample();
         let drawing = Drawing::of(&picture);
-        let (spots, (width, height)) = spots(&drawing);
+        let layout = Layout::of(&drawing);
+        let spots: BTreeMap<usize, Spot> = layout.boxes().collect();
+        let Layout { width, height, .. } = layout;
         for (from, to, ..) in drawing.lines.keys() {
             assert!(spots[from].x > spots[to].x + spots[to].width, "{from} reads {to}");
         }
@@ -198,10 +220,6 @@ mod tests {
                 assert!(apart, "{one:?} {other:?}");
             }
         }
-        let mut ends: Vec<_> = ends(&drawing, &spots).iter().map(|end| format!("{end:?}")).collect();
-        ends.sort();
-        ends.dedup();
-        assert_eq!(ends.len(), drawing.lines.len(), "no line lies on another");
         let alone = drawing.places.iter().position(|(place, _)| place.name == "Alone").unwrap();
         assert!(!spots.contains_key(&alone), "what nothing links is listed, not drawn");
     }

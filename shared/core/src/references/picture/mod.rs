@@ -5,6 +5,7 @@
 
 mod layout;
 mod page;
+mod routes;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use super::layout::{HEIGHT, ends, spots};
+use super::layout::{HEIGHT, Layout, Slot};
+use super::routes::{Point, routes};
 use crate::assembly::automatic_output;
 
 use super::{Drawing, Kind, Line, Picture, StackNode};
@@ -14,6 +15,8 @@ const PAGE: &str = include_str!("page.html");
 /// The most characters of a label, and its height in pixels.
 const LONGEST_LABEL: usize = 24;
 const LINE_HEIGHT: f64 = 14.0;
+/// A wide drawing shrinks to fit the window. Below this scale its names could not be read, so it scrolls instead.
+const SMALLEST_SCALE: f64 = 0.65;
 
 /// Returns the whole page.
 pub(super) fn html(picture: &Picture) -> String {
@@ -59,32 +62,36 @@ fn warnings(picture: &Picture) -> String {
 }
 
 fn svg(drawing: &Drawing<'_>) -> String {
-    let (spots, (width, height)) = spots(drawing);
-    if spots.is_empty() {
+    if drawing.lines.is_empty() {
         return "<p>No stack refers to another.</p>".to_owned();
     }
+    let layout = Layout::of(drawing);
+    let Layout { width, height, .. } = layout;
+    let narrowest = width * SMALLEST_SCALE;
     let mut out = format!(
-        "<div class=\"canvas\"><svg width=\"{width:.0}\" height=\"{height:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" aria-label=\"The stacks and their references\">\n\
+        "<div class=\"canvas\"><svg style=\"min-width:{narrowest:.0}px\" width=\"{width:.0}\" height=\"{height:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" aria-label=\"The stacks and their references\">\n\
          <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" orient=\"auto\"><path d=\"M0 0L8 4L0 8z\" fill=\"context-stroke\"/></marker></defs>\n"
     );
     let mut labels = String::new();
     let mut taken = Vec::new();
-    for (((from, to, ..), line), between) in drawing.lines.iter().zip(ends(drawing, &spots)) {
+    let routes = layout.chains.iter().zip(routes(&layout));
+    for (((from, to, ..), line), (chain, mut points)) in drawing.lines.iter().zip(routes) {
+        let Some(right_end) = points.first().copied() else { continue };
+        // The tip is at the last point, and the line that closes a circle leads to the right.
+        if chain.first() != Some(&Slot::Box(*from)) {
+            points.reverse();
+        }
         let class = class(line);
         let ends = format!("data-from=\"{from}\" data-to=\"{to}\"");
-        let (x1, y1) = between.from;
-        let (x2, y2) = between.to;
-        let bend = ((x1 - x2).abs() / 2.0).max(40.0);
         let title = escaped(&names(line).join(", "));
         let _ = writeln!(
             out,
-            "<path class=\"line {class}\" {ends} marker-end=\"url(#tip)\" d=\"M{x1:.1} {y1:.1}C{:.1} {y1:.1} {:.1} {y2:.1} {x2:.1} {y2:.1}\"><title>{title}</title></path>",
-            x1 - bend,
-            x2 + bend,
+            "<path class=\"line {class}\" {ends} marker-end=\"url(#tip)\" d=\"{}\"><title>{title}</title></path>",
+            curve(&points),
         );
-        // The label stands in the gap before the stack that reads. It is hidden if it would cover another one.
-        let x = x1 - 8.0;
-        let y = y1 - 3.0;
+        // The label stands in the gap before the box on the right. It is hidden if it would cover another one.
+        let x = right_end.x - 8.0;
+        let y = right_end.y - 3.0;
         let is_crowded = taken
             .iter()
             .any(|(left, top): &(f64, f64)| (left - x).abs() < 1.0 && (top - y).abs() < LINE_HEIGHT);
@@ -96,8 +103,8 @@ fn svg(drawing: &Drawing<'_>) -> String {
             "<text class=\"label {class}{crowded}\" {ends} x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
         );
     }
-    for (at, spot) in &spots {
-        let Some((place, stack)) = drawing.places.get(*at) else { continue };
+    for (at, spot) in layout.boxes() {
+        let Some((place, stack)) = drawing.places.get(at) else { continue };
         let (class, note) = match stack {
             None => ("absent", "not on record".to_owned()),
             Some(stack) if !stack.withdrawing.is_empty() => {
@@ -127,6 +134,16 @@ fn svg(drawing: &Drawing<'_>) -> String {
     out.push_str(&labels);
     out.push_str("</svg></div>");
     out
+}
+
+/// Returns the data of an SVG path that passes each point horizontally.
+fn curve(points: &[Point]) -> String {
+    let mut data = points.first().map(|Point { x, y }| format!("M{x:.1} {y:.1}")).unwrap_or_default();
+    for (start, Point { x, y }) in points.iter().zip(points.iter().skip(1)) {
+        let middle = start.x.midpoint(*x);
+        let _ = write!(data, "C{middle:.1} {:.1} {middle:.1} {y:.1} {x:.1} {y:.1}", start.y);
+    }
+    data
 }
 
 /// Returns the names for which a line stands. Those that CDK has made are said in words.

@@ -1,0 +1,120 @@
+//! Finds the points through which the lines of the drawing run.
+
+use std::collections::BTreeMap;
+
+use super::layout::{HEIGHT, Layout, Slot, Spot};
+
+/// How far the line of a stack that reads from itself stands out from its box.
+const LOOP: f64 = 18.0;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Point {
+    pub x: f64,
+    pub y: f64,
+}
+
+/// The box at which a line ends, and the slot from which it comes there.
+struct End {
+    at: Slot,
+    neighbor: Slot,
+}
+
+impl End {
+    fn first_of<'s>(mut slots: impl Iterator<Item = &'s Slot>) -> Option<Self> {
+        Some(Self { at: *slots.next()?, neighbor: *slots.next()? })
+    }
+}
+
+/// Returns the points of each line from right to left, in the order of the drawing.
+pub(super) fn routes(layout: &Layout) -> Vec<Vec<Point>> {
+    let right_ends: Vec<End> = layout.chains.iter().filter_map(|chain| End::first_of(chain.iter())).collect();
+    let left_ends: Vec<End> =
+        layout.chains.iter().filter_map(|chain| End::first_of(chain.iter().rev())).collect();
+    let heights = spread(layout, &right_ends).into_iter().zip(spread(layout, &left_ends));
+    layout
+        .chains
+        .iter()
+        .zip(heights)
+        .map(|(chain, (right_y, left_y))| route(layout, chain, right_y, left_y))
+        .collect()
+}
+
+fn route(layout: &Layout, chain: &[Slot], right_y: f64, left_y: f64) -> Vec<Point> {
+    let [right, lanes @ .., left] = chain else { return Vec::new() };
+    let start = Point { x: spot(layout, *right).x, y: right_y };
+    if right == left {
+        let y = spot(layout, *right).y + HEIGHT;
+        return vec![start, Point { x: start.x - LOOP, y: start.y.midpoint(y) }, Point { y, ..start }];
+    }
+    let mut points = vec![start];
+    for lane in lanes {
+        let Spot { x, y, width } = spot(layout, *lane);
+        points.extend([Point { x: x + width, y }, Point { x, y }]);
+    }
+    let Spot { x, width, .. } = spot(layout, *left);
+    points.push(Point { x: x + width, y: left_y });
+    points
+}
+
+fn spot(layout: &Layout, slot: Slot) -> Spot {
+    layout.spots.get(&slot).copied().unwrap_or_default()
+}
+
+/// Returns the height of each end. The ends at one box are spread along its side in the order of their neighbors, so that they do
+/// not cross. Lines that share a lane also share their end.
+fn spread(layout: &Layout, ends: &[End]) -> Vec<f64> {
+    let mut by_box: BTreeMap<Slot, Vec<(usize, Slot)>> = BTreeMap::new();
+    for (line, end) in ends.iter().enumerate() {
+        by_box.entry(end.at).or_default().push((line, end.neighbor));
+    }
+    let mut heights = BTreeMap::new();
+    for (at, mut lines) in by_box {
+        lines.sort_by(|(_, one), (_, other)| spot(layout, *one).y.total_cmp(&spot(layout, *other).y));
+        let bundles: Vec<_> =
+            lines.chunk_by(|(_, one), (_, other)| one == other && matches!(one, Slot::Lane { .. })).collect();
+        let distance = HEIGHT / f64::from(u32::try_from(bundles.len() + 1).unwrap_or(u32::MAX));
+        let mut y = spot(layout, at).y;
+        for bundle in bundles {
+            y += distance;
+            heights.extend(bundle.iter().map(|(line, _)| (*line, y)));
+        }
+    }
+    heights.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::super::{Drawing, Kind, Line, Vertex};
+    use super::*;
+    use crate::references::testing::key;
+
+    proptest! {
+        #[test]
+        fn no_line_runs_through_a_box_or_lies_on_another(reads in prop::collection::vec((0..9_usize, 0..9_usize, any::<bool>()), 1..25)) {
+            let places = (0..9).map(|number| (Vertex::of(&key(&format!("S{number}"))), None)).collect();
+            let mut drawing = Drawing { places, lines: BTreeMap::new() };
+            for (from, to, is_weak) in reads {
+                let kind = if is_weak { Kind::Weak } else { Kind::Strong };
+                drawing.lines.insert((from, to, kind, None), Line { kind, trouble: None, names: Vec::new() });
+            }
+            let layout = Layout::of(&drawing);
+            let routes = routes(&layout);
+            let distinct: BTreeSet<String> = routes.iter().map(|route| format!("{route:?}")).collect();
+            prop_assert_eq!(distinct.len(), drawing.lines.len());
+            // A curve stays within the rectangle that its two points span.
+            for pair in routes.iter().flat_map(|route| route.windows(2)) {
+                for (_, spot) in layout.boxes() {
+                    let is_apart = pair.iter().all(|point| point.x <= spot.x)
+                        || pair.iter().all(|point| point.x >= spot.x + spot.width)
+                        || pair.iter().all(|point| point.y < spot.y)
+                        || pair.iter().all(|point| point.y > spot.y + HEIGHT);
+                    prop_assert!(is_apart, "{:?} crosses {:?}", pair, spot);
+                }
+            }
+        }
+    }
+}
