@@ -32,6 +32,9 @@ const LOCATORS: &[&str] = &[
 /// Words in the names of attributes that may change with any update.
 const VOLATILE: &[&str] = &["Current", "Latest", "Public", "Version"];
 
+/// The attributes of a VPC that are ids although their names do not say so. What they identify lasts as long as the VPC.
+const DEFAULTS_OF_VPC: &[&str] = &["DefaultNetworkAcl", "DefaultSecurityGroup"];
+
 /// What a plan knows of an update in place, or of a check.
 #[derive(Clone, Debug)]
 pub(super) struct Update {
@@ -168,8 +171,8 @@ fn changes_arn(step: &Step) -> bool {
 fn is_identity(type_name: &str, attribute: &str) -> bool {
     let path = PropertyPath::new([attribute]);
     let is_fixed = |schema: TypeSchema| {
-        let is_named_so =
-            schema.is_read_only(&path) && (attribute.ends_with("Arn") || attribute.ends_with("Id"));
+        let is_id = attribute.ends_with("Id") || DEFAULTS_OF_VPC.contains(&attribute);
+        let is_named_so = schema.is_read_only(&path) && (is_id || attribute.ends_with("Arn"));
         is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
     };
     !is_table_stream(type_name, attribute)
@@ -194,6 +197,7 @@ mod tests {
         let described = Some(("Description", "b"));
         let table = [
             ("AWS::SQS::Queue", "Arn", described, Remote, Stays),
+            ("AWS::EC2::VPC", "DefaultSecurityGroup", described, Remote, Stays),
             (parameter, "Value", described, Remote, Doubted(Remote)),
             (parameter, "Value", None, Likely, Doubted(Likely)),
             (parameter, "Value", Some(("Value", "two")), Remote, Becomes(Node::text("two"), Remote)),
