@@ -368,7 +368,8 @@ impl RunView {
     /// is missing, and only once.
     async fn name_deleted(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
         let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
-        if !lacks_path || self.read_plans.contains(stack) {
+        // Templates that CDK has not written have no paths to find.
+        if !lacks_path || self.constructs.stacks.is_empty() || self.read_plans.contains(stack) {
             return;
         }
         let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
