@@ -159,3 +159,28 @@ fn stacks_of_one_name_in_two_regions_are_destroyed_together() {
     assert!(at("eu-west-1") < at("us-east-1"), "{destroyed}");
     assert!(!run(api, &["status", "--json"]).shows("[").contains("Twin"));
 }
+
+#[test]
+fn a_stack_is_described_by_dates_and_constructs_until_it_is_no_longer_managed() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |name: &str, mut resources: Value| {
+        resources["Jobs"] = json!({ "Type": "AWS::SQS::Queue" });
+        for (id, resource) in resources.as_object_mut().unwrap() {
+            resource["Metadata"] = json!({ "aws:cdk:path": format!("Worded/{id}/Resource") });
+        }
+        folder(&world, name, &App::from(Stack::with("Worded", &resources)))
+    };
+    let first = app("worded-first", json!({ "Old": setting(&json!("old")) }));
+    run(api, &["plan", text(&first), "--expire-in", "3d"]).shows("+ Expires: \"20");
+    run(api, &["deploy", text(&first)]).shows("deployed");
+
+    let second = app("worded-second", json!({ "New": setting(&json!({ "Ref": "Jobs" })) }));
+    run(api, &["plan", text(&second)]).shows("+ Value: \"${Worded/Jobs}\"");
+    let deployed = run(api, &["deploy", text(&second)]);
+    let names_path = |line: &str| line.contains("deleted") && line.contains("Worded/Old");
+    assert!(deployed.progress.lines().any(names_path), "{}", deployed.progress);
+
+    run(api, &["destroy", "Worded", "--retain-all", "--yes"])
+        .shows("Worded us-east-1: no longer managed, kept in AWS");
+}

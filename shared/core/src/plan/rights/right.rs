@@ -23,7 +23,7 @@ pub enum RightChange {
     LetIn,
     /// A security group lets more traffic out.
     LetOut,
-    /// A resource gives a permission without a policy document, or with one that cannot be read. A change that only a later release
+    /// A resource gives a permission without a policy document, or with one that cannot be read. A change that only a later version
     /// knows is shown as this one.
     #[default]
     #[serde(other)]

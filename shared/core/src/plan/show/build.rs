@@ -10,6 +10,7 @@ use super::names::{self, KnownResources};
 use super::secrets::{self, Plaintexts};
 use super::stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Reader, ResourceView, StackView,
+    UncertainInputs,
 };
 use crate::plan::losses::loses_data;
 use crate::plan::{Operation, Phase, Plan, Step, rights};
@@ -46,6 +47,8 @@ pub struct Around {
     pub account: Option<String>,
     /// The settings of the stack that change.
     pub settings: Vec<Difference>,
+    /// The dates at which the stack expires, if they differ.
+    pub expiry: Option<Difference>,
     /// The deletion and replacement policies that change, by the ids of their resources.
     pub policies: BTreeMap<String, Vec<Difference>>,
     pub outputs: Vec<Published>,
@@ -60,6 +63,8 @@ pub struct Around {
     pub known: Rc<KnownResources>,
     /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
     pub at_worst: BTreeMap<String, Value>,
+    /// By the id of a step, the values because of which it is checked or may replace its resource. They have logical ids.
+    pub uncertain_inputs: BTreeMap<String, UncertainInputs>,
     /// The physical ids of the resources on record that deny something.
     pub denying: BTreeSet<String>,
     /// The moves into and out of the stack.
@@ -137,6 +142,8 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         offered_moves: around.offered.clone(),
         ambiguous_moves: around.ambiguous.clone(),
         settings: around.settings.clone(),
+        expiry: around.expiry.clone(),
+        identifiers: Vec::new(),
         account: around.account.clone(),
         unnamed_stage: around.unnamed_stage.clone(),
         follows: around.follows,
@@ -190,6 +197,7 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         identifier: step.identifier.clone(),
         because: is_replaced.then(|| step.why.clone()),
         may_replace,
+        uncertain_inputs: around.uncertain_inputs.get(&step.id).cloned(),
         refuses_replacement: step.refuses_replacement,
         policy,
         loses_data: loses_data(step),

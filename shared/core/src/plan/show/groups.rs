@@ -1,5 +1,7 @@
 //! Finds the resources of a plan that have one and the same change, such as a new tag.
 
+use std::collections::BTreeSet;
+
 use indexmap::IndexMap;
 use serde_json::json;
 
@@ -11,8 +13,29 @@ use crate::plan::Operation;
 /// The smallest size of a group. Fewer resources than this are shown one by one.
 const SMALLEST_GROUP: usize = 4;
 
+/// The resources of a plan as they are listed.
+pub(super) struct Grouped<'p> {
+    pub groups: Vec<Vec<&'p ResourceView>>,
+    /// The resources that are in no group, in their order.
+    pub single: Vec<&'p ResourceView>,
+}
+
+impl<'p> Grouped<'p> {
+    /// Groups the resources, unless `verbose` asks for each by itself.
+    pub fn of(resources: &'p [ResourceView], verbose: bool) -> Self {
+        let groups = if verbose { Vec::new() } else { alike_updates(resources) };
+        let ids: BTreeSet<&str> = groups.iter().flatten().map(|resource| resource.id.as_str()).collect();
+        // A pending delete may have the same id as an update.
+        let is_single = |resource: &&ResourceView| {
+            !(resource.is(Operation::Update) && ids.contains(resource.id.as_str()))
+        };
+        let single = resources.iter().filter(is_single).collect();
+        Self { groups, single }
+    }
+}
+
 /// Returns the groups of updates whose properties change alike, and about which nothing else is to be said.
-pub(super) fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
+fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
     let is_plain = |resource: &&ResourceView| {
         resource.is(Operation::Update)
             && risk(resource).is_none()

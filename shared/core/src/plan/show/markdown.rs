@@ -3,12 +3,13 @@
 
 use std::fmt::Write as _;
 
+use super::readable::readable;
 use super::stack_view::StackView;
 use super::summary::{summary, totals};
-use super::text::{Remarks, details, headline, security};
+use super::text::{Remarks, details, headline, permissions};
 use super::words::title;
 use crate::html::escaped;
-use crate::text::{clipped, one_line, several};
+use crate::text::{WIDTH, clipped, one_line, several};
 
 /// The most bytes of a comment. GitHub accepts 65,536 characters, and the rest is for the last sentence and for what a
 /// pipeline adds.
@@ -18,6 +19,7 @@ const LONGEST_LINE: usize = 2000;
 
 /// Returns the comment for the plans of a run: the summary, and the details of each stack folded below it.
 pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let plans = &readable(plans, remarks.verbose);
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
     parts.extend(
         remarks.reasons(plans).map(|reason| format!("- **A deploy would be refused:** {}\n", code(reason))),
@@ -37,7 +39,7 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     }
     let rights: usize = plans.iter().map(|plan| plan.rights.len()).sum();
     if rights > 0 {
-        parts.push(folded(&several(rights, "wider permission"), &security(plans)));
+        parts.push(folded(&several(rights, "wider permission"), &permissions(plans, Some(WIDTH))));
     }
     for plan in plans {
         let details = details(plan, remarks.verbose);

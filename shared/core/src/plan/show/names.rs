@@ -1,6 +1,6 @@
 //! Puts construct paths into the views of plans, because people know constructs and not logical ids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::build::Around;
 use super::secrets;
 use super::stack_view::StackView;
+use super::values::texts_in;
 use crate::assembly::automatic_output;
 use crate::name::RecordKey;
 use crate::references::imported::later_value;
@@ -79,6 +80,12 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
     let Around { paths, known, .. } = around;
     for resource in &mut view.resources {
         resource.path = paths.get(&resource.id).cloned();
+        for name in resource.uncertain_inputs.iter_mut().flat_map(|inputs| &mut inputs.names) {
+            let (id, attribute) = name.split_at(name.find('.').unwrap_or(name.len()));
+            if let Some(path) = paths.get(id) {
+                *name = format!("{path}{attribute}");
+            }
+        }
     }
     for right in &mut view.rights {
         right.path = paths.get(&right.id).cloned();
@@ -96,6 +103,13 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
     replace_unknown(view, OF_RESOURCE.as_ref(), &|found| {
         format!("{}{}", &found[1], paths.get(&found[2]).map_or(&found[2], String::as_str))
     });
+}
+
+/// Returns the values of resources that are marked as unknown in some properties, such as `Queue` or `Queue.Arn`.
+pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<&str> {
+    let marks = texts_in(properties).into_iter().flat_map(|text| text.split("(known after `").skip(1));
+    let quoted = marks.filter_map(|mark| mark.split_once('`'));
+    quoted.filter(|(_, rest)| rest.starts_with(')')).map(|(name, _)| name).collect()
 }
 
 /// Says in the views of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.

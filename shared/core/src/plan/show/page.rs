@@ -4,15 +4,18 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
+use super::assets::is_new_code;
 use super::differences::Difference;
+use super::groups::{Grouped, without_position};
+use super::readable::readable;
 use super::right;
-use super::stack_view::{OutputView, StackView};
+use super::stack_view::{OutputView, ResourceView, StackView};
 use super::summary::{summary, totals};
 use super::text::{Remarks, headline, warnings};
 use super::values::{shortened, written};
 use super::words::{
-    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, other_properties,
-    repeats_export, risk, title,
+    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
+    other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
 };
 use crate::html::{escaped, fill};
 use crate::plan::Operation;
@@ -24,9 +27,10 @@ const LONG: usize = 160;
 
 /// Returns the page for the plans of a run, in their order.
 pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let plans = &readable(plans, remarks.verbose);
     let (changing, same): (Vec<&StackView>, Vec<&StackView>) =
         plans.iter().partition(|plan| plan.changes || !warnings(plan).is_empty());
-    let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans)).collect();
+    let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans, remarks.verbose)).collect();
     if !same.is_empty() {
         let titles: Vec<String> = same.into_iter().map(|plan| title(plan, plans)).collect();
         let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
@@ -85,7 +89,7 @@ fn rights(plans: &[StackView]) -> String {
     }
 }
 
-fn stack(plan: &StackView, all: &[StackView]) -> String {
+fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
     let totals = totals(std::slice::from_ref(plan));
     let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
     for warning in warnings(plan) {
@@ -95,25 +99,21 @@ fn stack(plan: &StackView, all: &[StackView]) -> String {
     let mut row = |kind: &str, name: &str, details: &str| {
         let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
     };
-    for resource in &plan.resources {
+    let Grouped { groups, single } = Grouped::of(&plan.resources, verbose);
+    for group in groups {
+        let Some(first) = group.first() else { continue };
+        let changes: String = first
+            .properties
+            .iter()
+            .map(|difference| property(without_position(difference), difference, verbose))
+            .collect();
+        let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
+        let details = format!("{changes}<small>in {}</small>", escaped(&names.join(", ")));
+        row("update", &format!("{} resources", group.len()), &details);
+    }
+    for resource in single {
         let name = format!("{}<small>{}</small>", escaped(resource.name()), escaped(&resource.type_name));
-        let mut details: String = risk(resource)
-            .map(|risk| ["<strong class=\"bad\">", risk, "</strong>"].concat())
-            .unwrap_or_default();
-        let because = resource.because.as_deref().unwrap_or_default();
-        if let Some(comeback) = comeback(resource) {
-            let _ = write!(details, "<div>{}</div>", escaped(&comeback));
-        }
-        if !because.is_empty() && resource.returns.is_none() {
-            let _ = write!(details, "<div>new, because of {}</div>", escaped(&because.join(", ")));
-        }
-        for statement in &resource.statements {
-            let _ = write!(details, "<div>{}</div>", escaped(&right::statement_in_words(statement)));
-        }
-        let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
-        let most = if resource.is(Operation::Create) { SHOWN } else { usize::MAX };
-        details.push_str(&properties(&changed, most));
-        row(&escaped(resource.operation_name()), &name, &details);
+        row(&escaped(resource.operation_name()), &name, &details(resource, verbose));
     }
     for setting in &plan.settings {
         row("setting", &escaped(&setting.path), &change(setting.before.as_ref(), setting.after.as_ref()));
@@ -136,11 +136,33 @@ fn stack(plan: &StackView, all: &[StackView]) -> String {
     out
 }
 
-fn properties(all: &[&Difference], most: usize) -> String {
-    let line = |property: &&Difference| {
-        let change = change(property.before.as_ref(), property.after.as_ref());
-        format!("<div>{}: {change}</div>", escaped(&property.path))
-    };
+fn details(resource: &ResourceView, verbose: bool) -> String {
+    let mut out = String::new();
+    if let Some(uncertainty) = uncertainty_in_words(resource) {
+        let _ = write!(out, "<div>{}</div>", escaped(&uncertainty));
+    }
+    if let Some(risk) = risk_in_words(resource) {
+        let _ = write!(out, "<strong class=\"bad\">{risk}</strong>");
+    }
+    let remarks = comeback(resource).into_iter().chain(operation_in_words(resource));
+    for line in remarks.chain(right::statements_in_words(&resource.statements)) {
+        let _ = write!(out, "<div>{}</div>", escaped(&line));
+    }
+    let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
+    let most = if resource.is(Operation::Create) { SHOWN } else { usize::MAX };
+    out + &properties(&changed, most, verbose)
+}
+
+fn property(name: &str, difference: &Difference, verbose: bool) -> String {
+    if !verbose && is_new_code(difference) {
+        return "<div>new code</div>".to_owned();
+    }
+    let change = change(difference.before.as_ref(), difference.after.as_ref());
+    format!("<div>{}: {change}</div>", escaped(name))
+}
+
+fn properties(all: &[&Difference], most: usize, verbose: bool) -> String {
+    let line = |difference: &&Difference| property(&difference.path, difference, verbose);
     let (first, more) = all.split_at(all.len().min(most));
     let mut out: String = first.iter().map(line).collect();
     if !more.is_empty() {

@@ -144,7 +144,7 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
 }
 
 /// Describes a statement that an update adds or removes.
-pub(super) fn statement_in_words(change: &StatementChange) -> String {
+fn statement_in_words(change: &StatementChange) -> String {
     let (sign, content) = match &change.after {
         Some(after) => ('+', after),
         None => ('-', change.before.as_ref().unwrap_or(&Value::Null)),

@@ -1,7 +1,7 @@
 //! The plan of a stack as people, pipelines and the review function get it. `docs/internals/run-documents.md` describes its JSON.
 //!
-//! A client may read the view of another release. So every field has a default, unknown fields are ignored, and a name that this
-//! release does not know hides nothing else.
+//! A client may read the view of another version. So every field has a default, unknown fields are ignored, and a name that this
+//! version does not know hides nothing else.
 
 use std::ops::Not;
 
@@ -45,6 +45,12 @@ pub struct StackView {
     /// The settings of the stack that change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Difference>,
+    /// The setting `Expires` with dates as its values, if it changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Difference>,
+    /// The ids and ARNs in the values of this view that belong to resources of the run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub identifiers: Vec<NamedIdentifier>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
     /// The stage of the stack, if the input names nothing in it.
@@ -64,6 +70,15 @@ pub struct StackView {
     /// The earlier values that are masked in this view, until [`mask_secrets`](super::mask_secrets) has masked them in the others.
     #[serde(skip)]
     pub plaintexts: Plaintexts,
+}
+
+/// An id or an ARN with the construct that it stands for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedIdentifier {
+    pub value: String,
+    /// The construct path. For an attribute, `.Arn` or `.Name` follows it.
+    pub construct: String,
 }
 
 /// What a step does to its resource.
@@ -87,6 +102,9 @@ pub struct ResourceView {
     pub because: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Not::not")]
     pub may_replace: bool,
+    /// Why the resource is checked or may be replaced, as far as other resources are the reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uncertain_inputs: Option<UncertainInputs>,
     /// Whether the deploy fails and keeps the resource if AWS wants to replace it.
     #[serde(skip_serializing_if = "Not::not")]
     pub refuses_replacement: bool,
@@ -98,7 +116,7 @@ pub struct ResourceView {
     /// In a rollback, the physical id of the earlier resource that returns instead of a new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub returns: Option<String>,
-    /// Whether a rollback creates a resource that holds data anew, because the one of the release is gone.
+    /// Whether a rollback creates a resource that holds data anew, because the one of the earlier deploy is gone.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_created_empty: bool,
     /// Whether the resource changes only because its assets moved to another storage.
@@ -114,6 +132,16 @@ pub struct ResourceView {
     /// The construct path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+}
+
+/// The values of other resources of the stack that a resource uses, and that may change during the deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct UncertainInputs {
+    /// Each is a construct path or else a logical id, with the attribute if one is used.
+    pub names: Vec<String>,
+    /// Whether all of them are expected to stay, as the address of an updated database is.
+    pub expected_to_stay: bool,
 }
 
 /// An output whose value changes.
@@ -210,7 +238,7 @@ pub struct Reader {
 pub enum ReaderEffect {
     /// The reader keeps an old value.
     Outdated,
-    /// The plan removes the output, or deletes or replaces what its value may name. An effect that only a later release knows
+    /// The plan removes the output, or deletes or replaces what its value may name. An effect that only a later version knows
     /// counts as this one, so that a person is asked.
     #[default]
     #[serde(other)]
@@ -293,7 +321,7 @@ impl ResourceView {
         self.operation.get() == Some(&operation)
     }
 
-    /// Returns the name of the operation, also of one that only a later release knows.
+    /// Returns the name of the operation, also of one that only a later version knows.
     pub(super) fn operation_name(&self) -> &str {
         match &self.operation {
             Field::Known(operation) => operation.name(),
@@ -356,6 +384,7 @@ mod tests {
             "stack": "Web", "region": "eu-west-1", "changes": true, "unchanged": 2, "assets": 1, "warnings": ["w"],
             "resources": [{
                 "id": "Child~T", "nested": "Child", "type": "T", "operation": "replace", "identifier": "t", "because": [],
+                "uncertainInputs": { "names": ["Web/Db.Endpoint.Port"], "expectedToStay": true },
                 "mayReplace": true, "refusesReplacement": true, "policy": "Snapshot", "losesData": true, "repoints": true,
                 "statements": [{ "property": "P", "before": { "Effect": "Allow" } }, { "property": "P", "after": "s" }],
                 "properties": [{ "path": "A", "before": null, "after": 1.50 }],
@@ -373,6 +402,8 @@ mod tests {
             "settings": [{ "path": "Pruned", "after": true }], "account": "123456789012", "unnamedStage": "Dev", "follows": true,
             "readers": [{ "stack": "Api", "region": "us-east-1", "output": "O", "effect": "outdated" }],
             "dependents": ["Jobs (eu-west-1)"], "needsSavedPlan": true,
+            "expiry": { "path": "Expires", "after": "2027-01-02 03:04:05 UTC" },
+            "identifiers": [{ "value": "arn:t", "construct": "Web/T.Arn" }],
         });
         assert_eq!(json!(from_json::<StackView>(&document)), document);
     }
@@ -387,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_names_of_a_later_release_hide_nothing() {
+    fn the_names_of_a_later_version_hide_nothing() {
         let view: StackView = from_json(&json!({
             "stack": "Web", "changes": true, "later": 1,
             "resources": [{ "id": "Table", "operation": "archive", "policy": "Vault", "losesData": true, "later": 1 }],

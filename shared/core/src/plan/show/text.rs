@@ -1,21 +1,21 @@
 //! Writes a plan as text that is readable at a glance, without colour. The summary comes last, so that it
 //! stands beside the question whether to deploy.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
+use super::assets::{is_new_code, new_assets};
 use super::differences::Difference;
-use super::groups::{alike_updates, without_position};
+use super::groups::{Grouped, without_position};
 use super::lines::{Lines, columns};
 use super::outsiders::{dependents_in_words, readers_in_words};
+use super::readable::readable;
 use super::right;
 use super::stack_view::{ExportChange, ExportView, OutputView, ResourceView, StackView};
 use super::summary::{PERMISSIONS, summary, totals};
 use super::values::{shortened, written};
 use super::words::{
-    automatic_export_in_words, automatic_output_in_words, comeback, is_new_code, listed, moves_in_words,
-    other_properties, repeats_export, risk, title,
+    automatic_export_in_words, automatic_output_in_words, comeback, listed, moves_in_words,
+    operation_in_words, other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
 };
 use crate::plan::Operation;
 use crate::text::{WIDTH, several};
@@ -109,6 +109,11 @@ pub fn security(plans: &[StackView]) -> String {
 
 /// Does the same in lines of at most `width` columns, or of any length.
 pub fn security_in(plans: &[StackView], width: Option<usize>) -> String {
+    permissions(&readable(plans, false), width)
+}
+
+/// Writes the wider permissions of plans that are [`readable`] already.
+pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
     let mut out = Lines::new(width);
     for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
         out.add(0, &format!("{} widens permissions:", title(plan, plans)));
@@ -132,6 +137,7 @@ pub fn report(plans: &[StackView], remarks: Remarks<'_>) -> String {
 
 /// Does the same in lines of at most `width` columns. Without one no line is broken, so that a log can be searched.
 pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>) -> String {
+    let plans = &readable(plans, remarks.verbose);
     let mut out = Lines::new(width);
     for plan in plans {
         out.add(0, &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))));
@@ -139,7 +145,7 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
         out.text.push('\n');
     }
     if plans.iter().map(|plan| plan.rights.len()).sum::<usize>() > PERMISSIONS {
-        out.text.push_str(&security_in(plans, width));
+        out.text.push_str(&permissions(plans, width));
     }
     for notice in remarks.notices {
         out.add(0, &format!("Note: {notice}"));
@@ -194,14 +200,11 @@ pub(super) fn details(plan: &StackView, verbose: bool) -> String {
 
 fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
     let mut nested = "";
-    let groups = if verbose { Vec::new() } else { alike_updates(&plan.resources) };
+    let Grouped { groups, single } = Grouped::of(&plan.resources, verbose);
     for group in &groups {
         add_group(out, group);
     }
-    let grouped: BTreeSet<&str> = groups.iter().flatten().map(|resource| resource.id.as_str()).collect();
-    let is_grouped =
-        |resource: &ResourceView| resource.is(Operation::Update) && grouped.contains(resource.id.as_str());
-    for resource in plan.resources.iter().filter(|resource| !is_grouped(resource)) {
+    for resource in single {
         if resource.nested != nested {
             nested = &resource.nested;
             if nested.is_empty() {
@@ -227,8 +230,9 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
         Some(words) if !verbose => out.add(4, &words),
         _ => export(out, entry, plan),
     });
-    if plan.assets > 0 && plan.changes {
-        out.add(2, &format!("{} to publish, unless already published", several(plan.assets, "asset")));
+    let assets = new_assets(plan);
+    if assets > 0 {
+        out.add(2, &format!("{} to publish, unless already published", several(assets, "asset")));
     }
     for warning in warnings(plan) {
         out.add(2, &format!("! {warning}"));
@@ -240,7 +244,15 @@ fn add_group(out: &mut Lines, group: &[&ResourceView]) {
     let Some(first) = group.first() else { return };
     out.add(2, &format!("~ {} resources have the same change", group.len()));
     for property in &first.properties {
-        value(out, 6, ValueLine { name: without_position(property), ..ValueLine::of_difference(property) });
+        if is_new_code(property) {
+            out.add(6, "~ new code");
+        } else {
+            value(
+                out,
+                6,
+                ValueLine { name: without_position(property), ..ValueLine::of_difference(property) },
+            );
+        }
     }
     let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
     out.add(6, &format!("in {}", names.join(", ")));
@@ -289,20 +301,15 @@ fn one(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
     let name = resource.path.as_deref().or_else(|| id.rsplit('~').next()).unwrap_or(id);
     let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
     head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
-    let because = resource.because.as_deref().unwrap_or_default();
-    match operation {
-        Some(Operation::Replace) if resource.returns.is_some() => {}
-        Some(Operation::Replace) => head.push(format!("new, because of {}", listed(because))),
-        Some(Operation::Retain) => head.push("removed from the state, kept in AWS".to_owned()),
-        Some(Operation::Note) => head.push("only the record changes".to_owned()),
-        Some(Operation::Check) => head.push("may change if its dependencies do".to_owned()),
-        _ => {}
-    }
+    head.extend(operation_in_words(resource));
     head.extend(comeback(resource));
     head.extend(resource.repoints.then(|| "only its assets moved".to_owned()));
     out.add(indent, &head.join("  "));
     let indent = indent + 4;
-    if let Some(risk) = risk(resource) {
+    if let Some(uncertainty) = uncertainty_in_words(resource) {
+        out.add(indent, &uncertainty);
+    }
+    if let Some(risk) = risk_in_words(resource) {
         out.add(indent, &format!("! {risk}"));
     }
     for statement in right::statements_in_words(&resource.statements) {

@@ -16,6 +16,16 @@ pub(super) fn written(value: &Value) -> String {
     }
 }
 
+/// Returns all texts in a value, at any depth.
+pub(super) fn texts_in(value: &Value) -> Vec<&str> {
+    match value {
+        Value::String(text) => vec![text],
+        Value::Array(items) => items.iter().flat_map(texts_in).collect(),
+        Value::Object(fields) => fields.values().flat_map(texts_in).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// Returns both texts with an ellipsis in the place of each long part that they have in common.
 pub(super) fn shortened(before: &str, after: &str) -> [String; 2] {
     let old = words(before);

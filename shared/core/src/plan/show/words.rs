@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::differences::Difference;
 use super::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
+use crate::plan::Operation;
 use crate::resource_types::holds_data;
 use crate::schema::is_custom;
 use crate::template::DeletionPolicy;
@@ -53,17 +54,37 @@ pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
     resource.properties.iter().filter(|difference| !is_policy(difference)).collect()
 }
 
-/// Whether a difference is only that between the hashes of two assets with code.
-pub(super) fn is_new_code(difference: &Difference) -> bool {
-    let without_hash = |value: Option<&Value>| {
-        let text = text_of(value);
-        let hash = text.split(|letter: char| !letter.is_ascii_hexdigit()).find(|part| part.len() == 64)?;
-        Some(text.replace(hash, ""))
-    };
-    let before = without_hash(difference.before.as_ref());
-    ["Code.S3Key", "Code.ImageUri", "Content.S3Key"].contains(&difference.path.as_str())
-        && before.is_some()
-        && before == without_hash(difference.after.as_ref())
+/// Says what an operation means for its resource, unless its name says it all.
+pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
+    Some(match resource.operation.get()? {
+        Operation::Replace if resource.returns.is_none() => match resource.because.as_deref() {
+            None | Some([]) => "replaced".to_owned(),
+            Some(properties) => format!("replaced because of {}", listed(properties)),
+        },
+        Operation::Retain => "removed from the state, kept in AWS".to_owned(),
+        Operation::Note => "changes only in the state, not in AWS".to_owned(),
+        Operation::Check if resource.uncertain_inputs.is_none() => {
+            "may change if its dependencies do".to_owned()
+        }
+        _ => return None,
+    })
+}
+
+/// Says which values of other resources may change a resource during the deploy.
+pub(super) fn uncertainty_in_words(resource: &ResourceView) -> Option<String> {
+    let inputs = resource.uncertain_inputs.as_ref()?;
+    let also = if resource.is(Operation::Check) { "" } else { "also " };
+    let any = if inputs.names.len() > 1 { "any of " } else { "" };
+    let outlook = if inputs.expected_to_stay { ", which is not expected" } else { "" };
+    Some(format!("{also}changes if {any}{} does{outlook}", listed(&inputs.names)))
+}
+
+/// Returns the warning that stands below those words. A resource without a change of its own has its risk only in that case.
+pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
+    let risk = risk(resource)?;
+    let is_conditional =
+        resource.is(Operation::Check) && resource.may_replace && resource.uncertain_inputs.is_some();
+    Some(if is_conditional { format!("then it {risk}") } else { risk.to_owned() })
 }
 
 /// Describes the moves of a plan: those that a deploy makes, and those that it does not.

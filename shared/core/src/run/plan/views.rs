@@ -7,7 +7,7 @@ use super::snapshots::warnings_of;
 use super::{Action, Deployment, RunPlan, StackReason, Surroundings, Work};
 use crate::name::{RecordKey, Region};
 use crate::plan::denying;
-use crate::plan::show::{self, AmbiguousMove, Around, KnownResources, MoveView, StackView};
+use crate::plan::show::{self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::planning::moves::Move;
@@ -44,9 +44,11 @@ impl RunPlan<'_> {
     /// Returns a view of each stack, in their order.
     pub fn views(&self, around: &Surroundings<'_>) -> Vec<StackView> {
         let mut known = KnownResources::default();
+        let mut identifiers = Identifiers::default();
         let mut all_denying = BTreeSet::new();
         for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
             known.add(stack.record(), &stack.paths);
+            identifiers.add(stack.record(), &stack.paths);
             all_denying.extend(denying(stack.record()));
         }
         let known = Rc::new(known);
@@ -83,6 +85,9 @@ impl RunPlan<'_> {
         }
         show::name_imports(&mut views);
         show::mask_secrets(&mut views);
+        for view in &mut views {
+            identifiers.list_in(view);
+        }
         views
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde_json::{Map, Value, json};
 
-use crate::plan::show::{Difference, differences};
+use crate::plan::show::{Difference, UncertainInputs, differences, unknown_values};
 use crate::plan::{self, Plan, PlannedResources, show};
 use crate::references::exports::Why;
 use crate::run::plan::StackReason;
@@ -14,6 +14,7 @@ use crate::schema;
 use crate::state::tree::{id, key_of};
 use crate::state::{AppMembership, Record};
 use crate::template::{Doubt, ValueSources};
+use crate::text::format_time;
 use crate::value::Node;
 
 impl UnplannedStack {
@@ -24,7 +25,9 @@ impl UnplannedStack {
             assets: self.stack.inputs.config.templates.asset_count,
             account: Some(self.routing.account.to_string()),
             settings: self.settings(&planned.plan),
+            expiry: self.expiry(),
             policies: self.policies(&planned.plan),
+            uncertain_inputs: self.uncertain_inputs(&planned.plan),
             at_worst: self.at_worst(&planned.plan),
             ..show::Around::default()
         };
@@ -109,7 +112,7 @@ impl UnplannedStack {
         }
         let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
         let expires_at = config.expires_at(&self.record);
-        // A plan has no times, so that equal plans have equal documents.
+        // Programs read these two words. People are shown the dates of `expiry` in their place.
         let later = if old.expires_at.is_some() && expires_at != old.expires_at { "later" } else { "yes" };
         for (name, old, new) in [
             ("App", json!(app(&old.app)), json!(app(&config.app))),
@@ -126,6 +129,18 @@ impl UnplannedStack {
         differences(&before, &after)
     }
 
+    /// Returns the dates at which the stack expires before and after the deploy, if they differ.
+    fn expiry(&self) -> Option<Difference> {
+        let before = self.record.deploy().and_then(|deploy| deploy.expires_at);
+        let after = self.stack.inputs.config.expires_at(&self.record);
+        let date = |time: i64| json!(format_time(time));
+        (before != after).then(|| Difference {
+            path: "Expires".to_owned(),
+            before: before.map(date),
+            after: after.map(date),
+        })
+    }
+
     /// Returns the properties of the steps that were planned with values which may still change, with these as unknown.
     fn at_worst(&self, plan: &Plan) -> BTreeMap<String, Value> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
@@ -139,6 +154,25 @@ impl UnplannedStack {
             Some((step.id.clone(), worst))
         };
         plan.applies.iter().filter_map(evaluate).collect()
+    }
+
+    /// Returns the values because of which steps are checked or may replace their resources, by the ids of the steps.
+    fn uncertain_inputs(&self, plan: &Plan) -> BTreeMap<String, UncertainInputs> {
+        let Ok(tree) = self.tree() else { return BTreeMap::new() };
+        let resources = PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let of_step = |step: &plan::Step| {
+            let expected_to_stay = *plan.doubts.get(&step.id)? == Doubt::Remote;
+            let worst =
+                resources.doubting(Doubt::Remote, || tree.properties(&step.id, known)).ok()?.into_preview();
+            // What is unknown in any case is shown among the changed properties.
+            let uncertain = &unknown_values(&worst) - &unknown_values(&step.desired);
+            let names: Vec<String> = uncertain.into_iter().map(str::to_owned).collect();
+            (!names.is_empty()).then(|| (step.id.clone(), UncertainInputs { names, expected_to_stay }))
+        };
+        let steps =
+            plan.applies.iter().filter(|step| step.operation == plan::Operation::Check || step.may_replace);
+        steps.filter_map(of_step).collect()
     }
 
     /// Returns the text that a property will have after a plan, unless it may still change or has a secret.

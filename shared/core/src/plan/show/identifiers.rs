@@ -1,0 +1,198 @@
+//! Finds the ids and ARNs of the app's own resources in the values of a plan, so that people can be shown their constructs.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde_json::Value;
+
+use super::names::each_text;
+use super::stack_view::{NamedIdentifier, StackView};
+use super::values::texts_in;
+use crate::name::Account;
+use crate::plan::recorded::reference;
+use crate::resource_types::facts;
+use crate::schema;
+use crate::state::{Record, ResourceState};
+
+/// A shorter id, such as the number of a version, may be in a value by chance.
+const SHORTEST: usize = 8;
+/// The most words that an identifier may have. The limit keeps the search in a long text linear.
+const MOST_WORDS: usize = 24;
+
+/// The construct that each identifier stands for, such as `Data/Files` or `Data/Files.Arn`. An identifier that several resources
+/// have stands for none.
+#[derive(Clone, Debug, Default)]
+pub struct Identifiers(BTreeMap<String, Option<String>>);
+
+impl Identifiers {
+    /// Adds the resources of a stack. `paths` are by their ids.
+    pub fn add(&mut self, record: &Record, paths: &BTreeMap<String, String>) {
+        let region = record.region();
+        for (id, state) in record.resources() {
+            let Some(path) = paths.get(id) else { continue };
+            // A policy or a custom resource may be identified by the resource to which it belongs.
+            if facts(state.resource_type()).is_attachment || schema::is_custom(state.resource_type()) {
+                continue;
+            }
+            for (identifier, attribute) in identifiers_of(state) {
+                // People know a name that the template sets, and the same word may mean something else elsewhere.
+                let is_chosen = texts_in(state.properties()).contains(&identifier.as_str());
+                // Settings of an account or a region are identified by these, which are part of every ARN.
+                let is_place = identifier.parse::<Account>().is_ok()
+                    || region.as_ref().is_some_and(|region| region.as_str() == identifier);
+                if identifier.len() < SHORTEST || is_chosen || is_place {
+                    continue;
+                }
+                let construct = format!("{path}{attribute}");
+                let known = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
+                known.take_if(|known| *known != construct);
+            }
+        }
+    }
+
+    /// Lists in a view the identifiers that its values have. Call it after [`mask_secrets`](super::mask_secrets), so that the list
+    /// has no text which the values hide.
+    pub fn list_in(&self, view: &mut StackView) {
+        let mut found = BTreeMap::new();
+        for value in view.values_mut() {
+            for text in texts_in(value) {
+                for (range, construct) in self.find(text) {
+                    found.insert(text.get(range).unwrap_or_default().to_owned(), construct.to_owned());
+                }
+            }
+        }
+        view.identifiers =
+            found.into_iter().map(|(value, construct)| NamedIdentifier { value, construct }).collect();
+    }
+
+    pub(super) fn listed_in(view: &StackView) -> Self {
+        let listed = view.identifiers.iter();
+        Self(listed.map(|named| (named.value.clone(), Some(named.construct.clone()))).collect())
+    }
+
+    /// Writes each identifier in a value as `${Data/Files.Arn}`, as `cdk diff` does.
+    pub(super) fn replace(&self, value: &mut Value) {
+        each_text(vec![value], &|text| Some(self.replaced(text, false)));
+    }
+
+    /// Does the same in a value that becomes part of a sentence. There, a construct at the start of a text needs no braces.
+    pub(super) fn replace_in_sentence(&self, value: &mut Value) {
+        each_text(vec![value], &|text| Some(self.replaced(text, true)));
+    }
+
+    fn replaced(&self, text: &str, starts_bare: bool) -> String {
+        let mut replaced = text.to_owned();
+        for (range, construct) in self.find(text).into_iter().rev() {
+            if starts_bare && range.start == 0 {
+                replaced.replace_range(range, construct);
+            } else {
+                replaced.replace_range(range, &format!("${{{construct}}}"));
+            }
+        }
+        replaced
+    }
+
+    /// Returns the places of the identifiers in a text, with their constructs. Only whole words match, and the longest match wins.
+    fn find(&self, text: &str) -> Vec<(Range<usize>, &str)> {
+        let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_".contains(letter);
+        let mut starts = vec![0];
+        let mut ends = Vec::new();
+        for (at, separator) in text.match_indices(is_separator) {
+            ends.push(at);
+            starts.push(at + separator.len());
+        }
+        ends.push(text.len());
+
+        let mut found: Vec<(Range<usize>, &str)> = Vec::new();
+        for (word, start) in starts.into_iter().enumerate() {
+            if found.last().is_some_and(|(earlier, _)| start < earlier.end) {
+                continue;
+            }
+            let mut longest_first = ends.iter().skip(word).take(MOST_WORDS).rev();
+            found.extend(longest_first.find_map(|&end| {
+                let construct = self.0.get(text.get(start..end)?)?.as_deref()?;
+                Some((start..end, construct))
+            }));
+        }
+        found
+    }
+}
+
+/// Returns the texts that identify a resource, each with what follows the construct path in its place.
+fn identifiers_of(state: &ResourceState) -> BTreeMap<String, &'static str> {
+    let name = state.stored_attributes().and_then(|attributes| attributes["Name"].as_str());
+    let reference = reference(state);
+    let mut identifiers = BTreeMap::new();
+    // Of two equal texts, the later one counts.
+    for (text, attribute) in [(name, ".Name"), (reference.as_plain(), ""), (state.arn(), ".Arn")] {
+        identifiers.extend(text.map(|text| (text.to_owned(), attribute)));
+    }
+    identifiers
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::plan::show::from_json;
+    use crate::references::testing::key;
+
+    fn identifiers() -> Identifiers {
+        let mut record = Record::new(&key("Data"));
+        let mut paths = BTreeMap::new();
+        for (id, name, properties) in [
+            ("Files", "data-files-x1y2", json!({})),
+            ("Named", "production", json!({ "BucketName": "production" })),
+            ("Short", "v1", json!({})),
+            ("Account", "123456789012", json!({})),
+            ("Region", "us-east-1", json!({})),
+            ("One", "the-same-id", json!({})),
+            ("Other", "the-same-id", json!({})),
+        ] {
+            let mut state = ResourceState::new("AWS::S3::Bucket", name);
+            state.set_properties(properties);
+            state.set_attributes(from_json(&json!({ "Arn": format!("arn:aws:s3:::{name}") })));
+            record.put_resource(id, state);
+            paths.insert(id.to_owned(), format!("Data/{id}"));
+        }
+        let mut identifiers = Identifiers::default();
+        identifiers.add(&record, &paths);
+        identifiers
+    }
+
+    #[test]
+    fn ids_and_arns_are_shown_as_their_constructs() {
+        for (text, expected) in [
+            ("data-files-x1y2", "${Data/Files}"),
+            ("arn:aws:s3:::data-files-x1y2/*", "${Data/Files.Arn}/*"),
+            ("s3://data-files-x1y2/ä → arn:aws:s3:::production", "s3://${Data/Files}/ä → ${Data/Named.Arn}"),
+        ] {
+            assert_eq!(identifiers().replaced(text, false), expected);
+        }
+    }
+
+    #[test]
+    fn a_text_that_may_mean_something_else_stays() {
+        for text in [
+            "production",
+            "v1",
+            "the-same-id",
+            "arn:aws:s3:::data-files-x1y2-copy",
+            "arn:aws:sqs:us-east-1:123456789012:jobs",
+        ] {
+            assert_eq!(identifiers().replaced(text, false), text);
+        }
+    }
+
+    #[test]
+    fn a_view_lists_only_what_its_values_show() {
+        let mut view: StackView =
+            from_json(&json!({ "outputs": [{ "name": "A", "before": "***", "after": "data-files-x1y2" }] }));
+        identifiers().list_in(&mut view);
+        assert_eq!(
+            json!(view.identifiers),
+            json!([{ "value": "data-files-x1y2", "construct": "Data/Files" }])
+        );
+    }
+}
