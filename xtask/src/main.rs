@@ -9,6 +9,8 @@ use clap::{Parser, Subcommand};
 
 mod apps;
 mod bench;
+#[cfg(test)]
+mod cdk_diff;
 mod corpus;
 mod demo;
 mod explore;

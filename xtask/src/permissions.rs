@@ -147,13 +147,23 @@ fn templates(stack: &SelectedStack, deployed: &Record) -> BTreeMap<String, Value
     [("", &stack.template)].into_iter().chain(nested).map(template).collect()
 }
 
+/// Returns a command for Node.js in which the CDK command line tool finds no credentials, and asks no service.
+pub fn isolated(node: &Path, folder: &Path) -> Command {
+    let switches = ["AWS_EC2_METADATA_DISABLED", "CDK_DISABLE_CLI_TELEMETRY", "CDK_DISABLE_VERSION_CHECK"];
+    let mut command = Command::new(node);
+    command.current_dir(folder).env_clear();
+    command.envs(switches.map(|name| (name, "true")));
+    command.envs(["HOME", "NODE_COMPILE_CACHE"].map(|name| (name, folder.join(name))));
+    command
+}
+
 struct Cdk {
     node: PathBuf,
     packages: PathBuf,
 }
 
 impl Cdk {
-    /// Returns what CDK prints for a case. It gets no credentials, and asks no service.
+    /// Returns what CDK prints for a case.
     fn diff(&self, folder: &Path, case: &Case) -> Result<String, String> {
         let stack = json!({ "type": "aws:cloudformation:stack", "environment": "aws://123456789012/us-east-1", "properties": { "templateFile": "after.json" } });
         let manifest = json!({ "version": "36.0.0", "artifacts": { "Stack": stack } });
@@ -164,9 +174,7 @@ impl Cdk {
                 .and_then(|()| fs::write(folder.join(name), document.to_string()))
                 .map_err(|error| error.to_string())?;
         }
-        let switches =
-            ["AWS_EC2_METADATA_DISABLED", "CDK_DISABLE_CLI_TELEMETRY", "CDK_DISABLE_VERSION_CHECK"];
-        let output = Command::new(&self.node)
+        let output = isolated(&self.node, folder)
             .arg(self.packages.join("aws-cdk/bin/cdk"))
             .args([
                 "diff",
@@ -179,10 +187,6 @@ impl Cdk {
                 "--no-notices",
                 "--no-lookups",
             ])
-            .current_dir(folder)
-            .env_clear()
-            .envs(switches.map(|name| (name, "true")))
-            .envs(["HOME", "NODE_COMPILE_CACHE"].map(|name| (name, folder.join(name))))
             .output()
             .map_err(|error| format!("Node.js: {error}"))?;
         let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -106,7 +106,13 @@ fn sample_value(name: &str, id: &str) -> String {
     if name.ends_with("Arn") {
         return format!("arn:aws:any:us-east-1:123456789012:{name}/of/{id}");
     }
-    format!("{name}-of-{id}")
+    match name {
+        // This attribute of a security group is its physical id.
+        "GroupId" => format!("id-of-{id}"),
+        "Endpoint/Address" => format!("{}.example.com", id.to_lowercase()),
+        "Endpoint/Port" => "5432".to_owned(),
+        _ => format!("{name}-of-{id}"),
+    }
 }
 
 /// Returns the error for a resource with a property that is still unknown when the resource is deployed.

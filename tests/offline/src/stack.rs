@@ -3,8 +3,12 @@
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::name::{Account, RecordKey};
 use cdkd_core::plan::{self, Plan, show};
-use cdkd_core::run::documents::config::StackConfig;
+use cdkd_core::references::imported::Imported;
+use cdkd_core::run::documents::config::{DeployTask, RunConfig, StackConfig, Task};
+use cdkd_core::run::plan::{Deployment, Paths, RunPlan, Surroundings};
 use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
+use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
+use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_id::placeholder_stack_id;
 use cdkd_core::template::{Imports, Lookup, LookupResult, Lookups, OutputRead, StackTree, ValueSources};
@@ -105,6 +109,29 @@ impl OfflineStack {
         let shown = show::view(&plan, &show::Around::default());
         let text = show::text(std::slice::from_ref(&shown));
         Ok(Planned { plan, shown, text })
+    }
+
+    /// Returns the views that a dry run has of a stack which imports nothing. `paths` are the construct paths of its resources.
+    ///
+    /// # Errors
+    /// Returns the errors with which the plan is refused.
+    pub fn dry_run(self, account: &Account, record: Record, paths: &Paths) -> Result<Vec<show::StackView>> {
+        let found = FoundRecords { root: Some(record), ..FoundRecords::default() };
+        let mut stack = UnplannedStack::new(self.0, found, DeployedTemplates::default(), account, "offline");
+        stack.own_reads = answering(&stack.stack.lookups, || stack.check())?;
+        let planned = answering(&stack.stack.lookups, || stack.plan(&Imported::default()))?;
+        let config = RunConfig {
+            run: Run::new("offline".into(), "offline".into(), RunOperation::Deploy),
+            task: Task::Deploy(DeployTask::default()),
+            levels: Vec::new(),
+            notices: Vec::new(),
+            warnings: Vec::new(),
+        };
+        let mut plan = RunPlan::of_one(&config, Deployment { stack, planned });
+        for stack in &mut plan.stacks {
+            stack.paths.clone_from(paths);
+        }
+        Ok(plan.views(&Surroundings::default()))
     }
 }
 
