@@ -18,6 +18,17 @@ use crate::state::{Record, ResourceState};
 const SHORTEST: usize = 8;
 /// The most words that an identifier may have. The limit keeps the search in a long text linear.
 const MOST_WORDS: usize = 24;
+/// The attributes that identify a resource or a part of it. Others may identify something outside of the app, such as a key.
+const OWN_ATTRIBUTES: [&str; 8] = [
+    "AllocationId",
+    "DefaultSecurityGroup",
+    "LoadBalancerFullName",
+    "Name",
+    "QueueName",
+    "RootResourceId",
+    "TargetGroupFullName",
+    "TopicName",
+];
 
 /// The construct that each identifier stands for, such as `Data/Files` or `Data/Files.Arn`. An identifier that several resources
 /// have stands for none.
@@ -119,14 +130,15 @@ impl Identifiers {
 }
 
 /// Returns the texts that identify a resource, each with what follows the construct path in its place.
-fn identifiers_of(state: &ResourceState) -> BTreeMap<String, &'static str> {
-    let name = state.stored_attributes().and_then(|attributes| attributes["Name"].as_str());
-    let reference = reference(state);
+fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
     let mut identifiers = BTreeMap::new();
-    // Of two equal texts, the later one counts.
-    for (text, attribute) in [(name, ".Name"), (reference.as_plain(), ""), (state.arn(), ".Arn")] {
-        identifiers.extend(text.map(|text| (text.to_owned(), attribute)));
+    for name in OWN_ATTRIBUTES {
+        let text = state.stored_attributes().and_then(|attributes| attributes[name].as_str());
+        identifiers.extend(text.map(|text| (text.to_owned(), format!(".{name}"))));
     }
+    // Of two equal texts, the later one counts.
+    identifiers.extend(reference(state).as_plain().map(|id| (id.to_owned(), String::new())));
+    identifiers.extend(state.arn().map(|arn| (arn.to_owned(), ".Arn".to_owned())));
     identifiers
 }
 

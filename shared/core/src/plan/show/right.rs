@@ -115,6 +115,10 @@ pub(super) fn statements_in_words(changes: &[StatementChange]) -> Vec<String> {
 fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<String> {
     let before = removed.before.as_ref()?;
     let after = added.after.as_ref()?;
+    // A resource and its replacement have one construct path, so the two statements would read the same.
+    if removed.property == added.property && before != after && text(before) == text(after) {
+        return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
+    }
     let changed = crate::schema::changed(before, after);
     let field = match changed.as_slice() {
         [field] if removed.property == added.property && ["Action", "Resource"].contains(&field.as_str()) => {
@@ -318,5 +322,15 @@ mod tests {
         for (right, expected) in table {
             assert_eq!(in_words(&from_json(&right)), expected);
         }
+    }
+
+    #[test]
+    fn a_statement_about_a_replaced_resource_is_shown_once() {
+        let statement = |resource: &str| json!({ "Effect": "Allow", "Action": "a:A", "Resource": resource });
+        let changes: Vec<StatementChange> = from_json(&json!([
+            { "property": "Policy", "before": statement("Web/Jobs.Arn") },
+            { "property": "Policy", "after": statement("(known after `Web/Jobs.Arn`)") },
+        ]));
+        assert_eq!(statements_in_words(&changes), ["~ Allow a:A on Web/Jobs.Arn: gets the new id or ARN"]);
     }
 }

@@ -77,7 +77,7 @@ pub struct StackView {
 #[serde(default)]
 pub struct NamedIdentifier {
     pub value: String,
-    /// The construct path. For an attribute, `.Arn` or `.Name` follows it.
+    /// The construct path. The name of an attribute follows it, as in `Data/Files.Arn`.
     pub construct: String,
 }
 
