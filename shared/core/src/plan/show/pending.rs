@@ -1,4 +1,4 @@
-//! Finds the outputs that the plans of one account change for its readers in others (rule G12).
+//! Finds the outputs that the plans of one account change for its readers in others (requirement G12).
 
 use super::StackView;
 use crate::input::pending::PendingOutputs;

@@ -1,4 +1,4 @@
-//! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (rule F9).
+//! The dry run of a destroy says what a real one would delete and retain, and why it would be refused (requirement F9).
 
 use std::collections::BTreeSet;
 
@@ -119,7 +119,7 @@ impl DestroyOutlook {
         text
     }
 
-    /// Returns as much as the response of an execution may have (rule F8).
+    /// Returns as much as the response of an execution may have (requirement F8).
     #[must_use]
     pub fn abridged(&self) -> Self {
         let refusals = first_items(&self.refusals).into_iter().map(Cause::abridged);
