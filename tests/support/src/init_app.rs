@@ -52,7 +52,7 @@ impl<'a> InitApp<'a> {
         symlink(packages, app.folder.join("node_modules")).map_err(|error| error.to_string())?;
         if runner == Runner::TsNode {
             app.change_settings(|settings| {
-                settings["app"] = json!("npx ts-node --prefer-ts-exts bin/shop.ts")
+                settings["app"] = json!("npx ts-node --prefer-ts-exts bin/shop.ts");
             })?;
         }
         app.save("bin/shop.ts", include_str!("../../typescript/shop.ts"))?;
