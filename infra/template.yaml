@@ -1798,27 +1798,21 @@ Resources:
                 Resource:
                   - !Sub "arn:${AWS::Partition}:cloudformation:*:aws:transform/SecretsManager-*"
                   - !Sub "arn:${AWS::Partition}:cloudformation:*:aws:transform/Serverless-*"
-              # Macros of the user run once more when the values of their parameters are known.
-              - !If
-                - HasMacros
-                - Sid: EmptyStacks
-                  Effect: Allow
-                  Action:
-                    - cloudformation:CreateChangeSet
-                    - cloudformation:DeleteStack
-                    - cloudformation:DescribeChangeSet
-                    - cloudformation:GetTemplate
-                  Resource:
-                    - !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/cdkd-macros-*"
-                    - !Sub "arn:${AWS::Partition}:cloudformation:*:*:transform/*"
-                - !Ref AWS::NoValue
-              - !If
-                - HasMacros
-                - Sid: MarkersOfEmptyStacks
-                  Effect: Allow
-                  Action: [s3:PutObject, s3:DeleteObject]
-                  Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/macros/*"
-                - !Ref AWS::NoValue
+              # Macros run once more when the deploy knows the values of their parameters.
+              - Sid: EmptyStacks
+                Effect: Allow
+                Action:
+                  - cloudformation:CreateChangeSet
+                  - cloudformation:DeleteStack
+                  - cloudformation:DescribeChangeSet
+                  - cloudformation:GetTemplate
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/cdkd-macros-*"
+                  - !Sub "arn:${AWS::Partition}:cloudformation:*:*:transform/*"
+              - Sid: MarkersOfEmptyStacks
+                Effect: Allow
+                Action: [s3:PutObject, s3:DeleteObject]
+                Resource: !Sub "arn:${AWS::Partition}:s3:::${RunsBucket}/macros/*"
               # Cloud Control only finds schedules in the default group.
               - Sid: Schedules
                 Effect: Allow

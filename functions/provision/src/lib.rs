@@ -34,10 +34,8 @@ use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, Settings,
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::documents::macros::UnconfirmedMacros;
 use cdkd_core::run::planning::role;
 use cdkd_core::run::planning::stack::PlannedStack;
-use cdkd_core::run::queue::order;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::apply::{Done, is_raised};
 use cdkd_core::run::steps::begin::note_first_app;
@@ -301,9 +299,7 @@ async fn apply(
     let probed = invocation.runs.documents(run).read_if_written::<ProbedAttributes>().await?;
     let adoption =
         deploy.stack(key)?.adopted.as_ref().map(|stack| Adoption { stack, probed: probed.as_deref() });
-    let macros = invocation.runs.documents(run).read_if_written::<UnconfirmedMacros>().await?;
-    let unconfirmed_macros = macros.as_ref().and_then(|macros| macros.stacks.get(&order::id(key)));
-    let options = DeployOptions { adoption, unconfirmed_macros, ..options_of(exports.session, config)? };
+    let options = DeployOptions { adoption, ..options_of(exports.session, config)? };
     let tree = planned.tree()?;
     let plan = &planned.plan;
     if adoption.is_some_and(|adoption| adoption.stack.keeps_id) {
@@ -360,7 +356,7 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
         watches_alarms: deploy.guards.triggers.is_some(),
         reads_from_run: config.reads_from_run(key),
         adoption: None,
-        unconfirmed_macros: None,
+        macro_check: deploy.stack(key)?.macro_check(),
         restoration: deploy.stack(key)?.restoration.as_ref(),
         undo: found.undo.as_ref(),
     })

@@ -252,7 +252,6 @@ async fn write_run_documents(
         config,
     };
     let run = Box::pin(write(invocation, run, &document, &constructs, templates)).await?;
-    let run = expanded.write_unconfirmed(invocation, run).await?;
     respond(&Response {
         run,
         publish_only: document.publish_only,

@@ -14,9 +14,6 @@ use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::macros::UnconfirmedMacros;
-use cdkd_core::run::queue::order;
-use cdkd_core::template::macros::Expansion;
 use cdkd_core::template::{BoundParameters, Lookups, Reads};
 use cdkd_core::{Error, Result};
 
@@ -31,8 +28,6 @@ pub(crate) struct Expanded {
     parameters: BTreeMap<RecordKey, BoundParameters>,
     /// The names of the macros of the user.
     own: BTreeSet<String>,
-    /// See [`UnconfirmedMacros::stacks`].
-    unconfirmed: BTreeMap<String, BTreeMap<String, Expansion>>,
     /// Whether a template comes from S3.
     has_downloads: bool,
     /// The stacks whose values are part of the addresses of such templates.
@@ -43,15 +38,6 @@ impl Expanded {
     /// Whether another run could get other templates.
     pub fn may_differ(&self) -> bool {
         !self.own.is_empty() || self.has_downloads
-    }
-
-    /// Tells the apply which macros have run with stand-ins. Returns the run with the digest of that document, if there is one.
-    pub async fn write_unconfirmed(self, invocation: &Invocation, run: Run) -> Result<Run> {
-        if self.unconfirmed.is_empty() || run.dry_run {
-            return Ok(run);
-        }
-        let document = UnconfirmedMacros { execution: run.execution.clone(), stacks: self.unconfirmed };
-        invocation.runs.documents(&run).write(&document).await
     }
 
     /// Refuses renamed stacks whose macros have run without the values that they inherit.
@@ -80,7 +66,6 @@ pub(crate) async fn expand(
     for one in Error::collect(all)? {
         expanded.parameters.extend(one.parameters);
         expanded.own.extend(one.own);
-        expanded.unconfirmed.extend(one.unconfirmed);
         expanded.has_downloads |= one.has_downloads;
         expanded.producers.extend(one.producers);
     }
@@ -137,14 +122,7 @@ async fn expand_stack(
         let results = Error::collect(concurrently(IN_FLIGHT, expansions).await)?;
         for ((path, expansion), template) in next.expansions.iter().zip(results) {
             expanded.own.extend(expansion.own_macros().map(str::to_owned));
-            if expansion.needs_confirmation() {
-                expanded
-                    .unconfirmed
-                    .entry(order::id(&key))
-                    .or_default()
-                    .insert(path.clone(), expansion.clone());
-            }
-            stack.set_expanded(path, template)?;
+            stack.set_expanded(path, expansion.keep_in(template))?;
         }
         let downloads =
             next.downloads.iter().map(|(_, url)| templates::download(invocation, first, &key, url));

@@ -234,7 +234,7 @@ def handler(event, context):
 ";
     let world = World::start(Options::default().parameter("Macros", "Size"));
     world.deploy(Stack::with("Provider", &provider("Size", CODE)));
-    let app = |stage: &str| {
+    let app_with = |stage: &Value| {
         let call = json!({ "Fn::Transform": { "Name": "Size" } });
         let inner =
             json!({ "Parameters": { "Stage": { "Type": "String" } }, "Resources": { "P": setting(&call) } });
@@ -243,15 +243,41 @@ def handler(event, context):
             "Type": "AWS::CloudFormation::Stack", "Metadata": { "aws:asset:path": "inner.json" },
             "Properties": { "TemplateURL": "https://example.com/inner.json", "Parameters": passed },
         });
-        App::from(Stack::with("Shop", &json!({ "Stage": setting(&json!(stage)), "Inner": nested })))
+        App::from(Stack::with("Shop", &json!({ "Stage": setting(stage), "Inner": nested })))
             .file("inner.json", inner.to_string().as_bytes())
     };
+    let app = |stage: &str| app_with(&json!(stage));
     world.deploy(app("dev"));
     assert_eq!(value(&world, "Shop~Inner", "P"), "small-dev");
 
     let error = failure(&world.try_deploy(app("prod")), "UnsupportedIntrinsic");
     assert!(error.contains("Resources.P.Properties.Value") && error.contains("`Stage`"), "{error}");
     assert_eq!(value(&world, "Shop", "Stage"), "dev");
+    assert_eq!(value(&world, "Shop~Inner", "P"), "small-dev");
+
+    // The value comes from another stack: through an export, and through a parameter that only the macro reads.
+    let settings = |stage: &str| {
+        let parameter =
+            resource("AWS::SSM::Parameter", &json!({ "Name": "/stage", "Type": "String", "Value": stage }));
+        let output = json!({ "Value": stage, "Export": { "Name": "Stage" } });
+        Stack::new("Settings", &json!({ "Resources": { "P": parameter }, "Outputs": { "Stage": output } }))
+    };
+    let reader = || {
+        let stage = json!({ "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/stage" });
+        let resources = json!({ "P": setting(&json!({ "Fn::Transform": { "Name": "Size" } })) });
+        Stack::new("Reader", &json!({ "Parameters": { "Stage": stage }, "Resources": resources }))
+    };
+    world.deploy(settings("prod"));
+    world.deploy(reader());
+    assert_eq!(value(&world, "Reader", "P"), "large-prod");
+    let both = || App::from([settings("dev"), reader().after("Settings")]);
+    assert!(failure(&world.try_deploy(both()), "UnsupportedIntrinsic").contains("deploy again"));
+    world.deploy(both());
+    assert_eq!(value(&world, "Reader", "P"), "small-dev");
+
+    world.deploy(app_with(&json!({ "Fn::ImportValue": "Stage" })));
+    let follow = json!({ "options": { "onExportChange": "follow" } });
+    failure(&world.deploy_with(settings("prod"), follow), "UnsupportedIntrinsic");
     assert_eq!(value(&world, "Shop~Inner", "P"), "small-dev");
     assert_eq!(empty_stacks(&world), 0);
 }

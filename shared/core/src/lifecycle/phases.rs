@@ -1,6 +1,6 @@
 //! The work of one invocation: to apply a plan and undo it if it fails, or to delete.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ use crate::run::planning::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::state::tree::{parts, unfinished_resources};
-use crate::template::macros::Expansion;
+use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{StackTree, exported_resources};
 
 /// How long after the beginning of a run its deletes are repeated while AWS has not freed a resource, in milliseconds. Lambda
@@ -55,8 +55,7 @@ pub struct DeployOptions<'a> {
     pub adoption: Option<Adoption<'a>>,
     /// What the stack goes back to, if the run is a rollback.
     pub restoration: Option<&'a Restoration>,
-    /// The templates whose macros have run with stand-ins, by their paths.
-    pub unconfirmed_macros: Option<&'a BTreeMap<String, Expansion>>,
+    pub macro_check: MacroCheck,
     /// See [`crate::protocol::journal::Journal::undo`].
     pub undo: Option<&'a UndoneRun>,
 }
@@ -70,12 +69,15 @@ impl DeployOptions<'_> {
 
 impl Deploy<'_> {
     /// Fails if the macros of the template at a path give another result with the values that are known by now.
-    async fn confirm_macros(&self, path: &str, options: &DeployOptions<'_>) -> Result<End> {
-        let Some(expansion) = options.unconfirmed_macros.and_then(|macros| macros.get(path)) else {
-            return Ok(End::Done);
-        };
-        let evaluated =
-            self.evaluate(|known| self.tree.scope(path, known, |scope| Ok(expansion.confirmation(scope))));
+    async fn confirm_macros(
+        &self,
+        path: &str,
+        expansion: Option<&Expansion>,
+        check: MacroCheck,
+    ) -> Result<End> {
+        let Some(expansion) = expansion else { return Ok(End::Done) };
+        let evaluated = self
+            .evaluate(|known| self.tree.scope(path, known, |scope| Ok(expansion.confirmation(scope, check))));
         match evaluated.await? {
             Some(confirmation) => self.engine.host.confirm_macros(&confirmation).await,
             None => Ok(End::Done),
@@ -180,11 +182,12 @@ impl Engine<'_> {
         deploy.complete_snapshots().await?;
         let steps =
             plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
+        let expansions = Expansion::kept_in(tree);
         let apply = async |id: &str| {
             self.host.check_alarms().await?;
             let step = plan.step(id)?;
             let (path, _) = parts(&step.logical_id);
-            if deploy.confirm_macros(path, options).await? == End::Later {
+            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later {
                 return Ok(StepEnd::Later);
             }
             deploy.apply(step).await
@@ -194,7 +197,8 @@ impl Engine<'_> {
         if end == End::Done {
             for (path, _) in tree.stacks() {
                 // A template without steps may have had some if its macros had known the values.
-                if deploy.confirm_macros(path, options).await? == End::Later {
+                if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later
+                {
                     return Ok(End::Later);
                 }
                 deploy.evaluate(|known| tree.outputs(path, known)).await?;

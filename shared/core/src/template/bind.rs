@@ -72,7 +72,7 @@ impl BoundParameters {
         let mut errors = Vec::new();
         for (parameter, name) in &self.fetched {
             let Some(declared) = template.parameters.get(parameter) else { continue };
-            if !template.uses_parameter(parameter) {
+            if !template.uses_parameter(parameter) && !super::macros::may_read(template, parameter) {
                 continue;
             }
             let lookup = Lookup::Parameter(name.clone());

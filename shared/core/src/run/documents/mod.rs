@@ -6,5 +6,4 @@ pub mod assets;
 pub mod config;
 pub mod deploy_summary;
 pub mod history;
-pub mod macros;
 pub mod saved_plan;

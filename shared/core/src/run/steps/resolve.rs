@@ -30,6 +30,7 @@ use crate::run::{StackRef, document};
 use crate::safeguard::Safeguard;
 use crate::state::tree::{NESTED, id, is_inside, key_of};
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
+use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{
     self, BoundParameters, Doubt, Imports, LookupResults, OutputRead, Reads, Resources, StackTree, Template,
     ValueSources,
@@ -522,7 +523,11 @@ impl UnplannedStack {
                 parts.insert(path.to_owned(), changes);
             }
         }
+        // Only an apply confirms macros, so there has to be one even if no resource changes.
+        let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
+            && Expansion::any_is_outdated(&tree);
         plan.publishes = !plan.moved.is_empty()
+            || has_outdated_macros
             || plan.retired != self.record.retired()
             || parts.iter().any(|(path, part)| match self.own(path) {
                 Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),

@@ -8,9 +8,12 @@ use serde_json::{Value, json};
 
 use super::comparison::dependent_place;
 use super::hidden::mentions;
-use super::{Expansion, LONGEST_PARAMETER, hidden_text, plain};
+use super::{
+    BOOTSTRAP_VERSION, Expansion, KEPT, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, declared, hidden_text,
+    name_of, plain,
+};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::template::{Scope, partial};
+use crate::template::{Scope, StackTree, ValueSources, parse_document, partial};
 
 /// Two requests for the same template, whose results may differ only where a macro has copied a value.
 pub struct Confirmation<'a> {
@@ -20,23 +23,78 @@ pub struct Confirmation<'a> {
     values: BTreeMap<String, String>,
 }
 
+/// The values against which a deploy checks the results of macros.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MacroCheck {
+    /// A rollback and an adoption are to have the result as it was.
+    Nothing,
+    /// A repeated revision keeps the values that its macros have got. Its imports may have changed, though.
+    StandIns,
+    /// An earlier stack of the run may also have changed a value of Parameter Store since the macros have run.
+    AllValues,
+}
+
 impl Expansion {
-    /// Whether a macro of the user gets a stand-in, whose value the deploy may learn.
-    pub fn needs_confirmation(&self) -> bool {
-        self.own_macros().next().is_some() && self.withheld_expressions().next().is_some()
+    /// Adds this request to the `Metadata` of its result, if a deploy may have to confirm that. So it also becomes part of the
+    /// revision, which a follower deploys with new imports.
+    pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
+        let has_own_macros = self.own_macros().next().is_some();
+        // The language extensions write the values of parameters into the template.
+        let copies_values =
+            declared(&self.original).filter_map(name_of).any(|name| name == LANGUAGE_EXTENSIONS);
+        let has_parameters = self.parameters.keys().any(|name| name != BOOTSTRAP_VERSION);
+        if !has_parameters || !(has_own_macros || copies_values) {
+            return expanded;
+        }
+        let Ok(mut template) = parse_document(&expanded) else { return expanded };
+        let Value::Object(metadata) = template.entry("Metadata").or_insert_with(|| json!({})) else {
+            return expanded;
+        };
+        // As a text, the request is not taken for a part of the template.
+        let kept = json!({ "readsParameters": has_own_macros, "request": json!(self).to_string() });
+        metadata.insert(KEPT.to_owned(), kept);
+        Value::Object(template).to_string().into_bytes()
     }
 
-    /// Returns the requests with the values that `scope` knows. There are none if all values are secret or still unknown.
-    pub fn confirmation(&self, scope: &Scope<'_>) -> Option<Confirmation<'_>> {
+    /// Returns the requests that the templates of a stack keep, by the paths of these.
+    pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t str, Self> {
+        let kept = tree.stacks().filter_map(|(path, stack)| {
+            let request = stack.template.metadata[KEPT]["request"].as_str()?;
+            Some((path, serde_json::from_str(request).ok()?))
+        });
+        kept.collect()
+    }
+
+    /// Whether a parameter has got another value since the macros of a stack have run with its real one.
+    pub fn any_is_outdated(tree: &StackTree<'_>) -> bool {
+        Self::kept_in(tree).into_iter().any(|(path, expansion)| {
+            let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();
+            expansion.known_parameters().any(|(name, sent)| {
+                bound.values.get(name).and_then(plain).is_some_and(|value| hidden_text(&value) != *sent)
+            })
+        })
+    }
+
+    /// Returns the requests with the values that `scope` knows. There are none if it knows nothing new that is no secret.
+    pub fn confirmation(&self, scope: &Scope<'_>, check: MacroCheck) -> Option<Confirmation<'_>> {
+        let mut expressions = Vec::new();
+        // The macros of AWS decide nothing by a stand-in.
+        if check != MacroCheck::Nothing && self.own_macros().next().is_some() {
+            expressions.extend(self.withheld_expressions());
+        }
+        if check == MacroCheck::AllValues {
+            expressions
+                .extend(self.known_parameters().map(|(name, _)| (name.clone(), json!({ "Ref": name }))));
+        }
         let mut values = BTreeMap::new();
-        for (parameter, expression) in self.withheld_expressions() {
+        for (parameter, expression) in expressions {
             let mut declared = scope.template.parameters.iter();
             if declared.any(|(name, declaration)| declaration.no_echo && mentions(&expression, name)) {
                 continue;
             }
             let Some(value) = plain(&partial::evaluate(&expression, scope)) else { continue };
             let value = hidden_text(&value);
-            if value.len() <= LONGEST_PARAMETER {
+            if value.len() <= LONGEST_PARAMETER && self.parameters.get(&parameter) != Some(&value) {
                 values.insert(parameter, value);
             }
         }
@@ -46,6 +104,11 @@ impl Expansion {
         let mut with_values = self.clone();
         with_values.parameters.extend(values.clone());
         Some(Confirmation { with_stand_ins: self, with_values, values })
+    }
+
+    /// Returns the parameters that had their real values in the request, with these.
+    fn known_parameters(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.parameters.iter().filter(|(name, _)| !self.stand_ins.has(name))
     }
 
     /// Returns each parameter of the request that has a stand-in, with the expression that yields its real value.
@@ -73,21 +136,21 @@ impl Confirmation<'_> {
             &self.filled_in(of_values),
         );
         let Some(place) = place else { return Ok(()) };
-        let declared = &self.with_stand_ins.unknown_parameters;
+        let hidden: Vec<String> = self.with_stand_ins.hidden.parameters().collect();
         let names: Vec<String> = self
             .values
             .keys()
-            .filter(|name| declared.contains(name))
+            .filter(|name| !hidden.contains(name))
             .map(|name| format!("`{name}`"))
             .collect();
         let cause = if names.is_empty() { "an expression".to_owned() } else { names.join(" or ") };
         let message = format!(
-            "a macro decides `{}` by the value of {cause}, which was not known when the deploy was planned",
+            "a macro decides `{}` by the value of {cause}, which it did not get when the template was expanded",
             place.trim_start_matches('.')
         );
         Err(Error::new(Code::UnsupportedIntrinsic, message)
             .place(&TemplateLocation::stack(self.with_stand_ins.stack.as_str()))
-            .hint("pass the value as a literal, or from a parameter of Parameter Store that exists before the deploy"))
+            .hint("if this run has written the value to Parameter Store, deploy again; if it comes from a resource or an import, pass it as a literal"))
     }
 
     fn filled_in(&self, processed: &[u8]) -> Value {

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-pub use self::confirmation::Confirmation;
+pub use self::confirmation::{Confirmation, MacroCheck};
 use self::hidden::{HiddenExpressions, has_unhidden, mentions, substitute};
 use self::stand_ins::{StandIns, hide_texts, respell_texts, reveal_texts};
 use super::cloudformation_only::{APPLICATION, TRANSFORM, is_supported_macro};
@@ -44,6 +44,9 @@ const LONGEST_PARAMETER: usize = 4096;
 /// The parameter that CDK adds to every template. Only a rule uses it.
 const BOOTSTRAP_VERSION: &str = "BootstrapVersion";
 
+/// The entry of `Metadata` in which an expanded template keeps the request that has made it.
+const KEPT: &str = "cdkd:macros";
+
 type Document = Map<String, Value>;
 
 /// Returns the macros that CloudFormation has to run for a template. There are none if cdkd can expand it by itself, or refuses it.
@@ -63,6 +66,11 @@ pub fn needed(template: &[u8]) -> BTreeSet<String> {
     });
     // The other macros of AWS do their work while CloudFormation deploys.
     if names.iter().any(|name| name != SAM && name.starts_with("AWS::")) { BTreeSet::new() } else { names }
+}
+
+/// Whether a macro of the user may read a parameter, although the template does not refer to it.
+pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
+    template.metadata[KEPT]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
 }
 
 fn declared(document: &Document) -> impl Iterator<Item = &Value> {
@@ -98,7 +106,12 @@ pub fn parameters(
     sources: &ParameterSources,
     lookups: &Lookups,
 ) -> Result<BoundParameters> {
-    let template = declarations(parse_document(template)?, stack)?;
+    let has_own_macros = needed(template).iter().any(|name| name != SAM);
+    let mut template = declarations(parse_document(template)?, stack)?;
+    if has_own_macros {
+        // The mark lets all parameters be looked up.
+        template.metadata = json!({ KEPT: { "readsParameters": true } });
+    }
     let mut bound = bind(&template, sources)?;
     bound.fill(&template, lookups)?;
     Ok(bound)

@@ -107,6 +107,10 @@ impl StandIns {
         text
     }
 
+    pub fn has(&self, parameter: &str) -> bool {
+        self.0.iter().any(|stand_in| stand_in.parameter == parameter)
+    }
+
     /// Gives all parameters texts that differ in all that macros usually look at: they are long, and have letters of both cases and
     /// separators. A list gets a second item. Returns the texts by the names of the parameters.
     pub fn respell(&mut self) -> Vec<(String, String)> {

@@ -236,7 +236,6 @@ fn real_values_confirm_a_macro_that_copies_them_and_never_include_a_secret() {
     let text = document.to_string().into_bytes();
     let expansion = Expansion::new(&text, "Web", &BoundParameters::default()).unwrap();
     let expansion: Expansion = serde_json::from_value(json!(expansion)).unwrap();
-    assert!(expansion.needs_confirmation());
 
     let lookups = Lookups::default();
     let bound = parameters(&text, "Web", &ParameterSources::default(), &lookups).unwrap();
@@ -244,7 +243,8 @@ fn real_values_confirm_a_macro_that_copies_them_and_never_include_a_secret() {
     let conditions = indexmap::IndexMap::new();
     let pseudo = crate::template::testing::pseudo();
     let scope = crate::template::Scope::before_deploy(&template, &bound, &conditions, &pseudo, &lookups);
-    let confirmation = expansion.confirmation(&scope).unwrap();
+    let confirmation = expansion.confirmation(&scope, MacroCheck::AllValues).unwrap();
+    assert!(expansion.confirmation(&scope, MacroCheck::Nothing).is_none());
     let real = &confirmation.with_values.parameters;
     assert_eq!([&real["Stage"], &real["Zones"]], ["live", "a,b"]);
     assert!(!json!(real).to_string().contains("secretsmanager"));

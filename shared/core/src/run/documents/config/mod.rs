@@ -33,6 +33,7 @@ use crate::schedule::reachable;
 use crate::state::tree::key_of;
 use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
+use crate::template::macros::MacroCheck;
 
 /// What a run has to do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -409,6 +410,17 @@ impl StackConfig {
             depends_on: BTreeSet::new(),
             ..self.clone()
         })
+    }
+
+    /// Returns which values of parameters the deploy checks the results of macros against.
+    pub const fn macro_check(&self) -> MacroCheck {
+        if self.restoration.is_some() || self.adopted.is_some() {
+            MacroCheck::Nothing
+        } else if self.repeated_revision.is_some() {
+            MacroCheck::StandIns
+        } else {
+            MacroCheck::AllValues
+        }
     }
 
     /// Returns the alarms that the stack has after the deploy.
