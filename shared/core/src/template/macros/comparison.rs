@@ -77,5 +77,25 @@ pub(super) fn dependent_place(result: &Value, repeated: &Value, other: &Value) -
             }),
         _ => None,
     };
-    inner.or_else(|| (result == repeated).then(String::new))
+    let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
+    inner.or_else(|| is_dependent.then(String::new))
+}
+
+/// Whether `other` lacks what two random results have in common: the number of their members, or a word.
+fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) -> bool {
+    match (result, repeated, other) {
+        (Value::Object(result), Value::Object(repeated), Value::Object(other)) => {
+            result.len() == repeated.len() && result.len() != other.len()
+        }
+        (Value::Array(result), Value::Array(repeated), Value::Array(other)) => {
+            result.len() == repeated.len() && result.len() != other.len()
+        }
+        (Value::String(result), Value::String(repeated), Value::String(other)) => {
+            // Random numbers may have the letters from a to f in common by chance.
+            let words = result.split(|letter: char| !letter.is_alphabetic());
+            let words = words.map(|word| word.trim_matches(|letter: char| letter.is_ascii_hexdigit()));
+            words.filter(|word| word.len() > 3).any(|word| repeated.contains(word) && !other.contains(word))
+        }
+        _ => false,
+    }
 }

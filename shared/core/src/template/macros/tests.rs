@@ -199,6 +199,9 @@ fn a_result_may_change_with_each_run_but_not_with_the_stand_ins() {
         check([(1, 11), (2, 11), (3, 16)].map(|(time, length)| json!({ "A": [time, length] }))).unwrap_err();
     assert!(error.message().contains("computes `A.1`"), "{error}");
     check([json!({}), json!({}), json!({ "More": {} })]).unwrap_err();
+    check([json!({ "Id1": {} }), json!({ "Id2": {} }), json!({ "Id3": {}, "More": {} })]).unwrap_err();
+    check(["small-1f", "small-2e", "large-3d"].map(Value::from)).unwrap_err();
+    check(["small-face1", "small-face2", "small-3"].map(Value::from)).unwrap();
 }
 
 #[test]
