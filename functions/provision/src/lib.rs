@@ -353,7 +353,6 @@ fn options_of<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployO
         execution: &run.execution,
         rollback: deploy.options.rollback,
         wait: deploy.options.wait,
-        watches_alarms: deploy.guards.triggers.is_some(),
         reads_from_run: config.reads_from_run(key),
         adoption: None,
         macro_check: deploy.stack(key)?.macro_check(),

@@ -225,6 +225,15 @@ fn p31_a_run_ends_before_a_distribution_has_settled() {
     let error = world.try_deploy(importer()).refused("ProvisioningFailed").to_string();
     assert!(error.contains("could not finish `Site`"), "{error}");
     world.check_not_on_record("Links");
+    // The next deploy deletes the distribution and fails to create another, so the export names nothing.
+    takes(
+        "Exports",
+        1.0,
+        Some(json!({ "HandlerErrorCode": "NotStabilized", "StatusMessage": "it has failed" })),
+    );
+    world.deploy_with(producer(), json!({ "options": { "wait": "settled" } })).refused("ProvisioningFailed");
+    let error = world.try_deploy(importer()).refused("ProvisioningFailed").to_string();
+    assert!(error.contains("behind the export `SiteId`"), "{error}");
     world.deploy(producer());
     world.deploy(importer());
     assert_eq!(world.held("Links"), world.physical_id("Exports", "Site"));

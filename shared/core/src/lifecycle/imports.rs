@@ -15,6 +15,12 @@ impl Engine<'_> {
     /// Waits until AWS has finished the resources behind the imported values. A stack must not build on one whose create may still
     /// fail, because the next deploy of the producer would delete it.
     pub(super) async fn wait_for_imports(&self, imported: &Imported) -> Result<End> {
+        for (export, found) in &imported.exports {
+            if found.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
+                let problem = format!("AWS could not finish the resource behind the export `{export}`");
+                return Err(self.unusable_import(&problem, &lock_of(&found.producer)));
+            }
+        }
         for (producer, fingerprints) in unsure_resources(imported) {
             let Some(record) = self.host.other_stack(&producer).await? else { continue };
             for (logical_id, state) in record.resources() {
@@ -28,15 +34,22 @@ impl Engine<'_> {
                     Stabilization::Failed => "AWS could not finish",
                     Stabilization::Unknown => "AWS does not tell whether it has finished",
                 };
-                let message =
-                    format!("{problem} `{logical_id}` of {producer}, from which this stack imports");
-                return Err(Error::new(Code::ProvisioningFailed, message).hint(format!(
-                    "deploy `{}` again, which replaces a resource that has failed",
-                    producer.stack
-                )));
+                return Err(self.unusable_import(&format!("{problem} `{logical_id}`"), &producer));
             }
         }
         Ok(End::Done)
+    }
+
+    fn unusable_import(&self, problem: &str, producer: &RecordKey) -> Error {
+        let importer = &self.key().stack;
+        Error::new(
+            Code::ProvisioningFailed,
+            format!("{problem} of {producer}, from which `{importer}` imports"),
+        )
+        .hint(format!(
+            "deploy `{}` and `{importer}` again, which replaces a resource that has failed",
+            producer.stack
+        ))
     }
 }
 

@@ -48,7 +48,6 @@ pub struct DeployOptions<'a> {
     pub execution: &'a str,
     pub rollback: bool,
     pub wait: Wait,
-    pub watches_alarms: bool,
     /// Whether the stack reads values of other stacks of the run.
     pub reads_from_run: bool,
     /// It is there if the stack comes from CloudFormation.
@@ -153,9 +152,9 @@ impl Engine<'_> {
         let stabilize_later = if options.wait == Wait::Settled {
             BTreeSet::new()
         } else {
-            // An importer waits by itself, unless it is a stack of CloudFormation, or takes the value from a staged stack.
+            // An importer waits by itself, unless it is a stack of CloudFormation.
             let root = tree.stack("")?;
-            let awaited = if plan.proxy.is_some() || options.watches_alarms {
+            let awaited = if plan.proxy.is_some() {
                 exported_resources(&root.template, &root.conditions)
             } else {
                 BTreeSet::new()

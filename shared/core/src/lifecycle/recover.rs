@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::plan::identity::Described;
 use crate::plan::live::compare::compare;
 use crate::plan::ownership::{Ownership, Remnant};
+use crate::plan::provenance::fingerprint;
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::rollback::pending;
@@ -156,7 +157,11 @@ impl Engine<'_> {
         match self.stabilization(token).await? {
             Stabilization::No | Stabilization::Unknown => return Ok(()),
             Stabilization::Yes => {}
-            Stabilization::Failed => state.set_unfinished(),
+            Stabilization::Failed => {
+                // The exports keep their values until a deploy succeeds, although the resource is about to be deleted.
+                self.host.record().borrow_mut().mark_failed_origins(&fingerprint(&state));
+                state.set_unfinished();
+            }
         }
         state.set_stabilizing(None);
         self.change(vec![put(logical_id, state)]).await.map(drop)

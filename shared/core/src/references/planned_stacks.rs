@@ -213,7 +213,8 @@ fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &st
         text: published.texts.get(name).cloned(),
         provenance: origins::find(origins, name, value).cloned(),
         patch: false,
-        may_be_stabilizing: false,
+        // Only the record of the producer tells.
+        may_be_stabilizing: true,
     }))
 }
 

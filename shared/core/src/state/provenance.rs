@@ -20,6 +20,9 @@ pub struct Provenance {
     /// Whether the value may also come from other resources, because a record or CloudFormation does not say.
     #[serde(rename = "partial", skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
+    /// Whether AWS could not finish one of the resources after the value was published. No stack may build on it then.
+    #[serde(rename = "failed", skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
     /// In a consumer, the logical ids of the resources that were given the value, if these are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<BTreeSet<String>>,
@@ -40,6 +43,15 @@ impl Record {
     /// change values and keep this field.
     pub fn origins(&self) -> &Provenances {
         self.origins.get().map_or(const { &Provenances::new() }, |origins| origins)
+    }
+
+    /// Marks the exported values that come from a resource which AWS could not finish.
+    pub(crate) fn mark_failed_origins(&mut self, fingerprint: &str) {
+        let mut origins = self.origins().clone();
+        for origin in origins.values_mut().flatten() {
+            origin.has_failed |= origin.resources.contains_key(fingerprint);
+        }
+        self.set_origins(origins);
     }
 
     pub(crate) fn set_origins(&mut self, origins: Provenances) {
