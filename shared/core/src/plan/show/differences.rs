@@ -54,13 +54,9 @@ fn compare(before: Option<&Value>, after: Option<&Value>, at: &str, found: &mut 
             }
         }
         (Some(Value::Array(old)), Some(Value::Array(new))) => {
-            let known = found.len();
-            if let Some(key) = KEYS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
-                compare_by_key(old, new, key, at, found);
-            }
-            // The order of keyed items may be all that has changed.
-            if found.len() == known {
-                compare_in_order(old, new, at, found);
+            match KEYS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
+                Some(key) => compare_by_key(old, new, key, at, found),
+                None => compare_in_order(old, new, at, found),
             }
         }
         _ => found.push(Difference { path: at.to_owned(), before: before.cloned(), after: after.cloned() }),
@@ -88,6 +84,16 @@ fn compare_by_key(old: &[Value], new: &[Value], key: &str, at: &str, found: &mut
         if new.iter().all(|item| item[key] != earlier[key]) {
             compare(Some(earlier), None, &format!("{at}.{index}"), found);
         }
+    }
+    // The order may matter, as among the stages of a pipeline.
+    let common_keys = |items: &[Value], others: &[Value]| -> Value {
+        let keys = items.iter().map(|item| &item[key]);
+        keys.filter(|name| others.iter().any(|other| other[key] == **name)).cloned().collect()
+    };
+    let before = common_keys(old, new);
+    let after = common_keys(new, old);
+    if before != after {
+        found.push(Difference { path: format!("{at}.(order)"), before: Some(before), after: Some(after) });
     }
 }
 
@@ -145,7 +151,10 @@ mod tests {
                 r#"T.0 {"Key":"gone","Value":"1"} -"#
             ]
         );
-        assert_eq!(told(tags(&[("a", "1"), ("b", "2")]), tags(&[("b", "2"), ("a", "1")])).len(), 2);
+        assert_eq!(
+            told(tags(&[("a", "1"), ("b", "2")]), tags(&[("b", "3"), ("a", "1")])),
+            [r#"T[b].Value "2" "3""#, r#"T.(order) ["a","b"] ["b","a"]"#]
+        );
         let rules = |ports: &[u16]| json!({ "R": ports.iter().map(|port| json!({ "Port": port })).collect::<Value>() });
         assert_eq!(told(rules(&[80, 443]), rules(&[22, 80, 443])), [r#"R.0 - {"Port":22}"#]);
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::differences::Difference;
 use super::stack_view::ResourceView;
@@ -57,7 +57,11 @@ fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
 
 /// Returns the path of a difference. An added or removed item gets the path of its list, because its index differs between resources.
 pub(super) fn without_position(difference: &Difference) -> &str {
-    let is_whole_item = difference.before.is_none() || difference.after.is_none();
+    // A text under a number may also be the member of a map, whose key has to be shown.
+    let is_whole_item = matches!(
+        (&difference.before, &difference.after),
+        (Some(Value::Object(_)), None) | (None, Some(Value::Object(_)))
+    );
     match difference.path.rsplit_once('.') {
         Some((list, index)) if is_whole_item && index.parse::<usize>().is_ok() => list,
         _ => &difference.path,
