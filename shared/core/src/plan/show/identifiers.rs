@@ -6,9 +6,10 @@ use std::ops::Range;
 use serde_json::Value;
 
 use super::names::each_text;
-use super::stack_view::{NamedIdentifier, StackView};
+use super::stack_view::{NamedIdentifier, ResourceView, StackView};
 use super::values::texts_in;
 use crate::name::Account;
+use crate::plan::Operation;
 use crate::plan::recorded::reference;
 use crate::resource_types::facts;
 use crate::schema;
@@ -72,8 +73,35 @@ impl Identifiers {
                 }
             }
         }
+        // A value that reads like a construct could not be told from the real one.
+        for value in view.values_mut() {
+            for text in texts_in(value).into_iter().filter(|text| text.contains("${")) {
+                found.retain(|_, construct| !text.contains(&format!("${{{construct}}}")));
+            }
+        }
+        for identifier in self.dangling(view) {
+            found.remove(&identifier);
+        }
         view.identifiers =
             found.into_iter().map(|(value, construct)| NamedIdentifier { value, construct }).collect();
+    }
+
+    /// Returns the identifiers that new values have although their resources go. They must not read like live references.
+    fn dangling(&self, view: &StackView) -> Vec<String> {
+        let goes =
+            |resource: &&ResourceView| resource.is(Operation::Replace) || resource.is(Operation::Delete);
+        let going: Vec<&str> = view.resources.iter().filter(goes).map(ResourceView::name).collect();
+        let properties = view.resources.iter().flat_map(|resource| &resource.properties);
+        let mut dangling = Vec::new();
+        for text in properties.filter_map(|property| property.after.as_ref()).flat_map(texts_in) {
+            for (range, construct) in self.find(text) {
+                let without_attribute = construct.rsplit_once('.').map_or(construct, |(path, _)| path);
+                if going.contains(&construct) || going.contains(&without_attribute) {
+                    dangling.extend(text.get(range).map(str::to_owned));
+                }
+            }
+        }
+        dangling
     }
 
     pub(super) fn listed_in(view: &StackView) -> Self {
@@ -105,7 +133,8 @@ impl Identifiers {
 
     /// Returns the places of the identifiers in a text, with their constructs. Only whole words match, and the longest match wins.
     fn find(&self, text: &str) -> Vec<(Range<usize>, &str)> {
-        let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_".contains(letter);
+        // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
+        let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
         let mut starts = vec![0];
         let mut ends = Vec::new();
         for (at, separator) in text.match_indices(is_separator) {
@@ -191,9 +220,22 @@ mod tests {
             "v1",
             "the-same-id",
             "arn:aws:s3:::data-files-x1y2-copy",
+            "arn:aws:s3:::production.au/*",
             "arn:aws:sqs:us-east-1:123456789012:jobs",
         ] {
             assert_eq!(identifiers().replaced(text, false), text);
+        }
+    }
+
+    #[test]
+    fn an_identifier_stays_if_its_construct_would_mislead() {
+        let replaced = json!({ "path": "Data/Files", "operation": "replace" });
+        let keeps_old_name = json!({ "properties": [{ "path": "Value", "after": "data-files-x1y2" }] });
+        let lookalike = json!({ "properties": [{ "before": "data-files-x1y2", "after": "${Data/Files}" }] });
+        for resources in [json!([replaced, keeps_old_name]), json!([lookalike])] {
+            let mut view: StackView = from_json(&json!({ "resources": resources }));
+            identifiers().list_in(&mut view);
+            assert_eq!(view.identifiers, []);
         }
     }
 
