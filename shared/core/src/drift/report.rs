@@ -11,7 +11,7 @@ use crate::plan::live::compare::{Difference, Differences};
 use crate::plan::live::shown::HIDDEN;
 use crate::references::abridged;
 use crate::run::steps::finish::first_items;
-use crate::text::{several, wrap};
+use crate::text::{one_line, several};
 
 /// How many stacks the response of an execution lists. The report has all.
 const LISTED: usize = 20;
@@ -230,17 +230,17 @@ impl Report {
             0 => format!("No drift was found in {compared}."),
             drifted => format!("Drift was found in {drifted} of {compared}."),
         };
-        wrap(&mut out, 0, &first);
+        line(&mut out, 0, &first);
         let not_compared = self.not_compared();
         if not_compared > 0 {
             let resources = several(not_compared, "resource");
-            wrap(&mut out, 0, &format!("{resources} could not be compared; the JSON report says why."));
+            line(&mut out, 0, &format!("{resources} could not be compared; the JSON report says why."));
         }
         for stack in &self.stacks {
             stack.write_text(&mut out);
         }
         for warning in &self.warnings {
-            wrap(&mut out, 0, &format!("Warning: {warning}"));
+            line(&mut out, 0, &format!("Warning: {warning}"));
         }
         if out.contains(HIDDEN) {
             paragraph(&mut out, &format!("{HIDDEN} stands for values that may be secrets."));
@@ -268,7 +268,7 @@ impl CheckedStack {
         }
         for resource in &self.changed {
             let deleted = if resource.deleted { " does not exist any more" } else { "" };
-            wrap(
+            line(
                 out,
                 2,
                 &format!(
@@ -278,26 +278,31 @@ impl CheckedStack {
                 ),
             );
             for difference in &resource.differences.deployed {
-                wrap(out, 4, &describe(difference));
+                line(out, 4, &describe(difference));
             }
             if !resource.differences.others.is_empty() {
-                wrap(out, 4, "AWS or other resources may have changed this, so it is not undone:");
+                line(out, 4, "AWS or other resources may have changed this, so it is not undone:");
             }
             for difference in &resource.differences.others {
-                wrap(out, 6, &describe(difference));
+                line(out, 6, &describe(difference));
             }
         }
         if !self.consumers.is_empty() {
             let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
-            wrap(out, 2, &format!("These import from the stack: {}", abridged(&names, LISTED, ", ")));
+            line(out, 2, &format!("These import from the stack: {}", abridged(&names, LISTED, ", ")));
         }
     }
 }
 
+/// Writes a text without breaking it, so that a log can be searched.
+fn line(out: &mut String, indent: usize, text: &str) {
+    out.extend([" ".repeat(indent).as_str(), one_line(text).trim_end(), "\n"]);
+}
+
 /// Writes a text after an empty line.
 fn paragraph(out: &mut String, text: &str) {
-    wrap(out, 0, "");
-    wrap(out, 0, text);
+    line(out, 0, "");
+    line(out, 0, text);
 }
 
 fn describe(difference: &Difference) -> String {

@@ -137,7 +137,8 @@ impl UnplannedStack {
         (before != after).then(|| Difference {
             path: "Expires".to_owned(),
             before: before.map(date),
-            after: after.map(date),
+            // The time counts from the deploy, which may come days after a saved plan.
+            after: after.map(|time| json!(format!("{} if deployed now", format_time(time)))),
         })
     }
 
