@@ -6,7 +6,6 @@ use cdkd_core::name::StackName;
 use cdkd_core::text::one_line;
 use clap::Args;
 use serde_json::{Value, json};
-use std::path::Path;
 
 use crate::account::connect;
 use crate::app::AppOptions;
@@ -45,16 +44,14 @@ impl Resources {
             resources => (resources?, false),
         };
         // A physical id may look like the construct path of a stack, and needs no synthesis.
-        if is_search
-            && resources.is_empty()
-            && name.contains('/')
-            && !name.contains(':')
-            && Path::new("cdk.json").is_file()
-        {
+        if is_search && resources.is_empty() && name.contains('/') && !name.contains(':') {
             let names = std::slice::from_ref(&name);
             let in_app =
                 Deployed { names, region: region.as_deref(), all: false, options: &AppOptions::default() };
-            let (stacks, region) = in_app.find(&client, output, terminal).await?;
+            let (stacks, region) = match in_app.find(&client, output, terminal).await {
+                Err(error) if error.is(Code::AppNotFound) => (Vec::new(), None),
+                found => found?,
+            };
             resources = resources_of(&client, &stacks, region.as_deref()).await;
             is_search = stacks.len() > 1;
         }

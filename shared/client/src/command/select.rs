@@ -205,7 +205,12 @@ impl Deployed<'_> {
         if !has_pattern && !self.all && *self.options == AppOptions::default() {
             return Ok(None);
         }
-        let app = App::find(self.names, self.options)?;
+        let app = match App::find(self.names, self.options) {
+            Err(error) if error.is(Code::AppNotFound) && !self.all => {
+                return self.without_app(client).await.map(Some).ok_or(error);
+            }
+            app => app?,
+        };
         app.list(self.region, output, terminal)?;
         let assembly = app.all_stacks()?;
         if (app.stacks.is_empty() || app.is_whole_stage) && !self.all {
@@ -224,6 +229,24 @@ impl Deployed<'_> {
             deployed.iter().any(|other| other.key.stack == key.stack && other.key.region != key.region)
         };
         Ok(Some(StacksOfApp { has_ambiguous_name: dependencies.keys().any(is_ambiguous), dependencies }))
+    }
+
+    /// Finds stacks under the names that CDK gives to their construct paths. A name counts only if the deployed resources confirm
+    /// the path, because the command may destroy the stack.
+    async fn without_app(&self, client: &Client) -> Option<StacksOfApp> {
+        let mut dependencies = Dependencies::new();
+        for name in self.names {
+            let key = client.find_stack(&name.replace('/', "-"), self.region).await.ok()?;
+            let prefix = format!("{name}/");
+            let is_below = |resource: &DeployedResource| {
+                resource.path.as_ref().is_some_and(|path| path.starts_with(&prefix))
+            };
+            if name.contains('/') && !client.resources(&key).await.ok()?.iter().any(is_below) {
+                return None;
+            }
+            dependencies.entry(key).or_default();
+        }
+        (!dependencies.is_empty()).then_some(StacksOfApp { dependencies, has_ambiguous_name: false })
     }
 
     /// Returns the keys of those of some stacks that are in the account and in the region asked for, each with those that it needs.

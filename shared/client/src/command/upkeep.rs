@@ -23,6 +23,7 @@ use crate::{Output, print, saved_plans, show};
 #[derive(Args)]
 pub struct Scrub {
     /// Examines only these stacks
+    #[arg(value_parser = crate::select::stack_argument)]
     stacks: Vec<String>,
     /// Changes nothing
     #[arg(long)]
