@@ -1875,6 +1875,7 @@ Resources:
           CDKD_ACCOUNT: !Ref AWS::AccountId
           CDKD_STATE_BUCKET: !If [DefaultStateBucket, !Sub "cdkd-state-${AWS::AccountId}", !Ref StateBucket]
           CDKD_STATE_PREFIX: !Ref StatePrefix
+          CDKD_MACROS: !Join [",", !Ref Macros]
           CDKD_RUNS_BUCKET: !Ref RunsBucket
           CDKD_EXEC_ROLE: !GetAtt ExecRole.Arn
           CDKD_STACK_ROLES: !Join [",", !Ref StackRoles]

@@ -270,7 +270,7 @@ def handler(event, context):
     world.deploy(settings("prod"));
     world.deploy(reader());
     assert_eq!(value(&world, "Reader", "P"), "large-prod");
-    let both = || App::from([settings("dev"), reader().after("Settings")]);
+    let both = || App::from([settings("dev"), reader().after(&["Settings"])]);
     assert!(failure(&world.try_deploy(both()), "UnsupportedIntrinsic").contains("deploy again"));
     world.deploy(both());
     assert_eq!(value(&world, "Reader", "P"), "small-dev");

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use cdkd_core::assembly::macros::check_allowed;
 use cdkd_core::digest::Digest;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::resource_types::Service;
@@ -62,6 +63,8 @@ pub async fn confirm(
     confirmation: &Confirmation<'_>,
     margin: Duration,
 ) -> Result<()> {
+    // The request may come from a revision that is older than the list.
+    check_allowed(confirmation.with_stand_ins, &invocation.settings.macros)?;
     let runner = MacroRunner { invocation, run, key, form: Form::Processed, margin };
     let (of_stand_ins, of_values) = futures::join!(
         runner.run(&run.execution, confirmation.with_stand_ins),

@@ -217,7 +217,8 @@ fn as_text(value: &Value) -> String {
     crate::json::listed(value).iter().filter_map(scalar).collect::<Vec<_>>().join(",")
 }
 
-fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
+/// Fails with `UnsupportedIntrinsic` if a macro of the user matches none of the `allowed` patterns.
+pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
     let is_allowed = |name: &&str| allowed.iter().any(|pattern| glob_matches(pattern.trim(), name));
     let refused: Vec<String> =
         expansion.own_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
