@@ -59,6 +59,7 @@ fn a_save_goes_live_and_a_type_error_changes_nothing() {
 
         watching.wait_until(|| app.is_standing_by()).unwrap();
         watching.interrupt().unwrap();
+        assert!(!app.is_standing_by(), "the folder of the prepared synthesis is left");
     }
 }
 

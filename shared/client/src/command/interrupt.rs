@@ -1,7 +1,8 @@
-//! Catches Ctrl-C while a run is followed. At all other times it ends the command at once, also at a question.
+//! Catches Ctrl-C while a run is followed or `watch` waits. At all other times it ends the command at once, also at a question.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
@@ -34,10 +35,26 @@ impl Interrupts {
     pub fn take(&self) -> bool {
         self.0.was_pressed.swap(false, Ordering::SeqCst)
     }
+
+    /// Returns when Ctrl-C is pressed.
+    pub async fn pressed(&self) {
+        while !self.take() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Ends the command as a Ctrl-C does that is not caught.
+    pub fn end_command() {
+        let _ended = signal_hook::low_level::emulate_default_handler(SIGINT);
+    }
 }
 
 impl Drop for Interrupts {
     fn drop(&mut self) {
         self.0.ends_command.store(true, Ordering::SeqCst);
+        // A short run may end before anybody has looked. Without this, a deploy would follow an interrupted plan.
+        if self.take() {
+            Self::end_command();
+        }
     }
 }

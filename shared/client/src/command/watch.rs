@@ -9,6 +9,7 @@ use cdkd_core::run::reports::result::ResultView;
 use crate::Output;
 use crate::deploy::Deploy;
 use crate::follow::now;
+use crate::interrupt::Interrupts;
 use crate::standby::Standby;
 use crate::terminal::{Color, Terminal};
 use crate::watched_files::{Stamps, WatchedFiles, changed};
@@ -18,7 +19,7 @@ const FILES: Duration = Duration::from_millis(100);
 /// The time between two polls of the logs.
 const LOGS: Duration = Duration::from_secs(2);
 
-/// Returns only with an error. One deploy runs at a time, and the next one has everything that was saved meanwhile.
+/// Runs until Ctrl-C or an error ends it. One deploy runs at a time, and the next one has everything that was saved meanwhile.
 pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Result<()> {
     let app = deploy.planning.selection.of.app()?;
     if app.source.is_none() || deploy.plan.is_some() || deploy.dry_run || output.print {
@@ -40,11 +41,20 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
         }
         terminal.clear();
         terminal.announce(&format!("watching {} files; Ctrl-C ends it", deployed.len()));
+        let interrupts = Interrupts::catch();
         // The settings are read again, because the user may have changed the command of the app.
         if let Ok(app) = deploy.planning.selection.of.app() {
             standby.prepare(&app, output);
         }
-        deployed = next_change(&files, &deployed, &mut logs, terminal).await;
+        deployed = tokio::select! {
+            stamps = next_change(&files, &deployed, &mut logs, terminal) => stamps,
+            () = interrupts.pressed() => {
+                // This ends the prepared synthesis, and removes its folder.
+                drop(standby);
+                Interrupts::end_command();
+                return Ok(());
+            }
+        };
     }
 }
 

@@ -177,9 +177,6 @@ function lockAgain(owner) {
 
 /** @param {Settings} settings */
 function standBy(settings) {
-  // With this handler, the process survives Ctrl-C long enough to remove its folder.
-  const ignore = () => {};
-  process.on("SIGINT", ignore);
   // The CLI has locked the output folder, which would keep `cdk diff` in another terminal out for hours.
   const lockOwner = fs.readFileSync(lockFile, "utf8");
   fs.rmSync(lockFile);
@@ -199,7 +196,6 @@ function standBy(settings) {
 
   const hasNewFiles = [...inputs.files].some(([file, stamp]) => stampOf(file) !== stamp);
   if (hasNewFiles || !lockAgain(lockOwner)) giveUp(settings);
-  process.off("SIGINT", ignore);
   process.on("exit", () => {
     // The app may set a variable before its first import of CDK, which has read that variable too early here.
     if ([...inputs.variables].some(([name, value]) => process.env[name] !== value)) giveUp(settings);
