@@ -11,7 +11,6 @@ mod type_check;
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use cdkd_client::Result;
 
@@ -100,21 +99,21 @@ impl State {
 
 impl Prepared {
     fn finish(&mut self) -> Option<Result<()>> {
-        let Some(type_check) = &self.type_check else { return self.synthesis.resume() };
-        if type_check.writes_files {
-            return match type_check.run() {
-                Ok(()) => self.synthesis.resume(),
-                failed => Some(failed),
-            };
+        let (before, beside) = match &self.type_check {
+            Some(check) if check.writes_files => (Some(check), None),
+            check => (None, check.as_ref()),
+        };
+        if let Some(Err(error)) = before.map(TypeCheck::run) {
+            return Some(Err(error));
         }
-        thread::scope(|scope| {
-            let checking = scope.spawn(|| type_check.run());
-            let synthesized = self.synthesis.resume();
-            match checking.join().ok()? {
-                Ok(()) => synthesized,
-                failed => Some(failed),
-            }
-        })
+        self.synthesis.resume().ok()?;
+        if let Some(Err(error)) = beside.map(TypeCheck::run) {
+            // What the app says would bury the type error. It still has to end before another one writes to its folder.
+            self.synthesis.silence();
+            self.synthesis.wait();
+            return Some(Err(error));
+        }
+        self.synthesis.wait()
     }
 }
 

@@ -43,9 +43,20 @@ impl PausedSynthesis {
         Some(Self { cdk, messages: Some(messages), folder })
     }
 
-    /// Lets the app go on, and waits for the end of `cdk synth`. Returns `None` if the synthesis has to start anew.
-    pub fn resume(&mut self) -> Option<Result<()>> {
-        fs::write(self.file("go"), "").ok()?;
+    /// Lets the app go on.
+    pub fn resume(&self) -> io::Result<()> {
+        fs::write(self.file("go"), "")
+    }
+
+    /// Drops all messages of CDK and of the app.
+    pub fn silence(&mut self) {
+        if let Some(mut messages) = self.messages.take() {
+            thread::spawn(move || io::copy(&mut messages, &mut io::sink()));
+        }
+    }
+
+    /// Waits for the end of `cdk synth`. Returns `None` if the synthesis has to start anew.
+    pub fn wait(&mut self) -> Option<Result<()>> {
         // Without this file, CDK has failed before the save, perhaps for a reason that the save has removed.
         while !self.file("started").exists() {
             if self.is_outdated() || self.cdk.try_wait().ok()?.is_some() {
@@ -53,10 +64,12 @@ impl PausedSynthesis {
             }
             thread::sleep(POLL);
         }
-        let messages = Messages::relay(self.messages.take()?);
+        let messages = self.messages.take().map(Messages::relay);
         while !self.is_outdated() {
             if let Some(status) = self.cdk.try_wait().ok()? {
-                messages.finish();
+                if let Some(messages) = messages {
+                    messages.finish();
+                }
                 return Some(relay::check(status));
             }
             thread::sleep(POLL);

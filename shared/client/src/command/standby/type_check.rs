@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use cdkd_client::Result;
+use cdkd_client::{Error, Result};
+use cdkd_core::Code;
 use serde_json::Value;
 
 use super::installed;
@@ -32,6 +33,7 @@ impl TypeCheck {
 
     pub fn run(&self) -> Result<()> {
         relay::run(self.command(), Relayed::Both)
+            .map_err(|_| Error::of(Code::SynthesisFailed, "`tsc` has failed").hint("see its output above"))
     }
 
     fn command(&self) -> Command {
