@@ -67,6 +67,14 @@ pub fn rules_of_new_group() -> [Value; 2] {
     [json!({ "IpProtocol": "-1", "CidrIp": "0.0.0.0/0" }), json!({ "IpProtocol": "-1", "CidrIpv6": "::/0" })]
 }
 
+/// Whether a rule is the placeholder with which CDK keeps a group from letting everything out.
+///
+/// CDK removes it only when the group gets a real outbound rule, which may be a resource of its own. So its removal must not open the
+/// group, not even until that resource revokes the default again (<https://github.com/aws/aws-cdk/issues/987>).
+pub fn matches_no_traffic(rule: &Value) -> bool {
+    rule["CidrIp"] == "255.255.255.255/32" && rule["IpProtocol"] == "icmp" && rule["FromPort"] == 252
+}
+
 /// Whether the rules of a group can be changed by direct calls. Otherwise Cloud Control sets all of them.
 pub fn knows_rules(group: &Value) -> bool {
     DIRECTIONS.iter().all(|[property, ..]| permissions(&items(group, property)).is_ok())
@@ -140,7 +148,9 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         // Without rules in its template, a group lets everything out.
         match (property == EGRESS, before.is_empty(), desired.is_empty()) {
             (true, true, false) => before = rules_of_new_group().to_vec(),
-            (true, false, true) => desired = rules_of_new_group()[..1].to_vec(),
+            (true, false, true) if !before.iter().any(matches_no_traffic) => {
+                desired = rules_of_new_group()[..1].to_vec()
+            }
             _ => {}
         }
         let is_in = |rule: &Value, list: &[Value]| list.iter().any(|other| bare(other) == bare(rule));
@@ -225,5 +235,32 @@ pub(super) fn permission(rule: &Value) -> Step<Value> {
         Ok(Value::Object(permission))
     } else {
         Err(Stop::ByCloudControl)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::services::{Next, Operation, Task, next};
+
+    #[test]
+    fn a_closed_group_stays_closed_when_it_loses_its_placeholder() {
+        let placeholder =
+            json!({ "CidrIp": "255.255.255.255/32", "IpProtocol": "icmp", "FromPort": 252, "ToPort": 86 });
+        let task = Task {
+            type_name: TYPE.name,
+            operation: Operation::Update,
+            account: &"123456789012".parse().unwrap(),
+            region: &"eu-west-1".parse().unwrap(),
+            identifier: "sg-1",
+            before: &json!({ EGRESS: [placeholder] }),
+            desired: &json!({}),
+            again: false,
+            latest: None,
+            mark: "",
+            checkpoint: None,
+        };
+        assert!(format!("{:?}", next(&task, &[])).contains("RevokeSecurityGroupEgress"));
+        assert!(matches!(next(&task, &[Ok(json!({}))]), Next::Done { .. }));
     }
 }

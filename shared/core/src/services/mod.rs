@@ -22,7 +22,7 @@ use crate::name::{Account, Region};
 use crate::{json, schema};
 
 pub use checkpoint::{Checkpoint, Timeout, Waiting};
-pub use ec2_security_group::{is_same_rule, knows_rules, rules_of_new_group};
+pub use ec2_security_group::{is_same_rule, knows_rules, matches_no_traffic, rules_of_new_group};
 pub(crate) use errors::handler_code;
 pub(crate) use lambda_function::NAME as LAMBDA_FUNCTION;
 pub use lambda_function::log_group_of_function;

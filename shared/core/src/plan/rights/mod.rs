@@ -17,7 +17,7 @@ use super::{Operation, Plan, Step};
 use crate::json::scalar;
 use crate::resource_types::{Grant, facts, granting_properties, open_settings};
 use crate::schema::is_custom;
-use crate::services::rules_of_new_group;
+use crate::services::{matches_no_traffic, rules_of_new_group};
 use crate::state::Record;
 use crate::value::same;
 
@@ -344,6 +344,7 @@ impl<'v> Models<'v> {
             let old: Vec<Value> = list(before).into_iter().map(without_description).collect();
             let new = list(after)
                 .into_iter()
+                .filter(|rule| !matches_no_traffic(rule))
                 .filter(|rule| !old.iter().any(|old| same(old, &without_description(rule))));
             new.map(|rule| Widening::of(change, rule)).collect::<Vec<_>>()
         };
@@ -353,7 +354,9 @@ impl<'v> Models<'v> {
                 let old = &before["SecurityGroupEgress"];
                 let new = &after["SecurityGroupEgress"];
                 // A group that loses its last rule lets everything out again.
-                let is_emptied = list(new).is_empty() && !list(old).is_empty();
+                let is_emptied = list(new).is_empty()
+                    && !list(old).is_empty()
+                    && !list(old).into_iter().any(matches_no_traffic);
                 let everything: Value = rules_of_new_group().into_iter().take(1).collect();
                 let mut found = rules(
                     RightChange::LetIn,

@@ -195,3 +195,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_placeholder_of_a_closed_group_widens_nothing_when_it_comes_or_goes() {
+    let placeholder =
+        json!({ "CidrIp": "255.255.255.255/32", "IpProtocol": "icmp", "FromPort": 252, "ToPort": 86 });
+    let closed = json!({ "SecurityGroupEgress": [placeholder] });
+    assert!(widenings("AWS::EC2::SecurityGroup", &json!({}), &closed).is_empty());
+    assert!(widenings("AWS::EC2::SecurityGroup", &closed, &json!({})).is_empty());
+}
