@@ -123,7 +123,8 @@ impl Checker<'_> {
     async fn stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
         let records = self.invocation.state.records();
-        let tree = records.tree(self.key, &[]).await?;
+        let (tree, earlier_lock) =
+            futures::try_join!(records.tree(self.key, &[]), records.read_lock(self.key))?;
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
         let (resources, not_compared) = resources(&record, self.account(), &self.key.region);
@@ -168,9 +169,10 @@ impl Checker<'_> {
         if checked.changed.is_empty() && now == observations {
             return Ok(checked);
         }
-        // A run that works on the stack has it locked, and one that has ended since has changed the record.
+        // A run that works on the stack has it locked, and one that has ended since has changed the record. One that was
+        // rolled back meanwhile leaves neither trace, so the lock at the beginning counts too.
         let lock = records.read_lock(self.key).await?;
-        let is_locked = lock.is_some_and(|lock| !lock.has_expired(settings::now()));
+        let is_locked = lock.iter().chain(&earlier_lock).any(|lock| !lock.has_expired(settings::now()));
         if is_locked || records.tree(self.key, &[]).await?.merged().as_ref() != Some(&record) {
             return Ok(CheckedStack { busy: true, ..CheckedStack::new(self.key.clone()) });
         }
