@@ -14,7 +14,7 @@ use super::stack_view::{
 };
 use crate::plan::losses::loses_data;
 use crate::plan::{Operation, Phase, Plan, Step, rights};
-use crate::resource_types::holds_data;
+use crate::resource_types::{Grant, facts, holds_data};
 use crate::state::ResourceState;
 use crate::state::field::Field;
 use crate::state::tree::parts;
@@ -180,6 +180,10 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         Operation::Create => (differences(&nothing, &step.desired), Vec::new()),
         Operation::Update | Operation::Replace => {
             (changed_properties(step, before), rights::changed_statements(before, &step.desired))
+        }
+        // The construct path of a security group rule does not say which port closes.
+        Operation::Delete if matches!(facts(&step.type_name).grant, Some(Grant::Ingress | Grant::Egress)) => {
+            (differences(before, &nothing), Vec::new())
         }
         _ => (Vec::new(), Vec::new()),
     };

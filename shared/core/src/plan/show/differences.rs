@@ -56,11 +56,28 @@ fn compare(before: Option<&Value>, after: Option<&Value>, at: &str, found: &mut 
         (Some(Value::Array(old)), Some(Value::Array(new))) => {
             match KEYS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
                 Some(key) => compare_by_key(old, new, key, at, found),
+                // Moved arguments of a command are easier to read in the whole list.
+                None if is_shuffled_command(old, new) => {
+                    found.push(Difference {
+                        path: at.to_owned(),
+                        before: before.cloned(),
+                        after: after.cloned(),
+                    });
+                }
                 None => compare_in_order(old, new, at, found),
             }
         }
         _ => found.push(Difference { path: at.to_owned(), before: before.cloned(), after: after.cloned() }),
     }
+}
+
+/// Whether two short lists of texts have their common items in another order.
+fn is_shuffled_command(old: &[Value], new: &[Value]) -> bool {
+    const LONGEST: usize = 16;
+    let are_short_texts =
+        [old, new].iter().all(|items| items.len() <= LONGEST && items.iter().all(Value::is_string));
+    are_short_texts
+        && old.iter().filter(|item| new.contains(item)).ne(new.iter().filter(|item| old.contains(item)))
 }
 
 /// Whether each item has another text in this member.
@@ -154,6 +171,10 @@ mod tests {
         assert_eq!(
             told(tags(&[("a", "1"), ("b", "2")]), tags(&[("b", "3"), ("a", "1")])),
             [r#"T[b].Value "2" "3""#, r#"T.(order) ["a","b"] ["b","a"]"#]
+        );
+        assert_eq!(
+            told(json!({ "C": ["a", "b"] }), json!({ "C": ["b", "a", "c"] })),
+            [r#"C ["a","b"] ["b","a","c"]"#]
         );
         let rules = |ports: &[u16]| json!({ "R": ports.iter().map(|port| json!({ "Port": port })).collect::<Value>() });
         assert_eq!(told(rules(&[80, 443]), rules(&[22, 80, 443])), [r#"R.0 - {"Port":22}"#]);

@@ -20,12 +20,15 @@ const SHORTEST: usize = 8;
 /// The most words that an identifier may have. The limit keeps the search in a long text linear.
 const MOST_WORDS: usize = 24;
 /// The attributes that identify a resource or a part of it. Others may identify something outside of the app, such as a key.
-const OWN_ATTRIBUTES: [&str; 8] = [
+const OWN_ATTRIBUTES: [&str; 11] = [
     "AllocationId",
+    "DNSName",
     "DefaultSecurityGroup",
+    "Endpoint.Address",
     "LoadBalancerFullName",
     "Name",
     "QueueName",
+    "ReadEndpoint.Address",
     "RootResourceId",
     "TargetGroupFullName",
     "TopicName",
@@ -95,8 +98,8 @@ impl Identifiers {
         let mut dangling = Vec::new();
         for text in properties.filter_map(|property| property.after.as_ref()).flat_map(texts_in) {
             for (range, construct) in self.find(text) {
-                let without_attribute = construct.rsplit_once('.').map_or(construct, |(path, _)| path);
-                if going.contains(&construct) || going.contains(&without_attribute) {
+                let is_of = |path: &&str| construct == *path || construct.starts_with(&format!("{path}."));
+                if going.iter().any(is_of) {
                     dangling.extend(text.get(range).map(str::to_owned));
                 }
             }
@@ -162,7 +165,12 @@ impl Identifiers {
 fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
     let mut identifiers = BTreeMap::new();
     for name in OWN_ATTRIBUTES {
-        let text = state.stored_attributes().and_then(|attributes| attributes[name].as_str());
+        let text = state.stored_attributes().and_then(|attributes| {
+            attributes
+                .get(name)
+                .or_else(|| attributes.pointer(&format!("/{}", name.replace('.', "/"))))?
+                .as_str()
+        });
         identifiers.extend(text.map(|text| (text.to_owned(), format!(".{name}"))));
     }
     // Of two equal texts, the later one counts.

@@ -158,7 +158,8 @@ fn property(name: &str, difference: &Difference, verbose: bool) -> String {
         return "<div>new code</div>".to_owned();
     }
     let change = change(difference.before.as_ref(), difference.after.as_ref());
-    format!("<div>{}: {change}</div>", escaped(name))
+    let sign = if difference.before.is_none() { "+ " } else { "" };
+    format!("<div>{sign}{}: {change}</div>", escaped(name))
 }
 
 fn properties(all: &[&Difference], most: usize, verbose: bool) -> String {

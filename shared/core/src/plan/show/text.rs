@@ -301,8 +301,12 @@ fn one(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
     let name = resource.path.as_deref().or_else(|| id.rsplit('~').next()).unwrap_or(id);
     let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
     head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
-    head.extend(operation_in_words(resource));
-    head.extend(comeback(resource));
+    head.extend(
+        operation_in_words(resource)
+            .into_iter()
+            .chain(comeback(resource))
+            .reduce(|what, how| format!("{what}; {how}")),
+    );
     head.extend(resource.repoints.then(|| "only its assets moved".to_owned()));
     out.add(indent, &head.join("  "));
     let indent = indent + 4;

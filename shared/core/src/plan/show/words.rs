@@ -7,7 +7,7 @@ use super::differences::Difference;
 use super::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
 use crate::plan::Operation;
 use crate::resource_types::holds_data;
-use crate::schema::is_custom;
+use crate::schema::{self, PropertyPath, is_custom};
 use crate::template::DeletionPolicy;
 use crate::template::account_readers::READ_BY_OTHERS;
 
@@ -70,13 +70,28 @@ pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
     })
 }
 
-/// Says which values of other resources may change a resource during the deploy.
+/// Says which values of other resources may change a resource during the deploy, or else which of its own may replace it.
 pub(super) fn uncertainty_in_words(resource: &ResourceView) -> Option<String> {
-    let inputs = resource.uncertain_inputs.as_ref()?;
+    let Some(inputs) = &resource.uncertain_inputs else { return replacing_properties_in_words(resource) };
     let also = if resource.is(Operation::Check) { "" } else { "also " };
     let any = if inputs.names.len() > 1 { "any of " } else { "" };
     let outlook = if inputs.expected_to_stay { ", which is not expected" } else { "" };
     Some(format!("{also}changes if {any}{} does{outlook}", listed(&inputs.names)))
+}
+
+/// Names the changed properties because of which an update may turn into a replacement.
+fn replacing_properties_in_words(resource: &ResourceView) -> Option<String> {
+    if !resource.may_replace && !resource.refuses_replacement {
+        return None;
+    }
+    let schema = schema::lookup(&resource.type_name)?;
+    let changed =
+        resource.properties.iter().filter_map(|difference| difference.path.split(['.', '[']).next());
+    let names: IndexSet<&str> =
+        changed.filter(|name| schema.is_conditional_create_only(&PropertyPath::new([*name]))).collect();
+    let names = Vec::from_iter(names);
+    (!names.is_empty())
+        .then(|| format!("only AWS can tell whether the new {} needs a new resource", listed(&names)))
 }
 
 /// Returns the warning that stands below those words. A resource without a change of its own has its risk only in that case.
@@ -162,4 +177,14 @@ pub(in crate::plan) fn listed(names: &[impl AsRef<str>]) -> String {
     let rest = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
     let shown: Vec<&str> = shown.iter().map(AsRef::as_ref).collect();
     format!("{}{rest}", shown.join(", "))
+}
+
+#[test]
+fn an_update_that_may_replace_names_the_property_that_decides() {
+    let resource: ResourceView = super::from_json(&serde_json::json!({
+        "type": "AWS::RDS::DBInstance", "operation": "update", "mayReplace": true,
+        "properties": [{ "path": "DBInstanceClass" }, { "path": "BackupRetentionPeriod" }],
+    }));
+    let expected = "only AWS can tell whether the new BackupRetentionPeriod needs a new resource";
+    assert_eq!(uncertainty_in_words(&resource).unwrap(), expected);
 }
