@@ -110,6 +110,10 @@ fn constructs_are_named_from_the_plan_to_the_destroy() {
             .shows("https://console.aws.amazon.com/dynamodbv2/");
         has(&found, &["Dev/GrantData/Inner/Orders AWS::DynamoDB::Table in Dev-GrantData (us-east-1)"]);
     }
+    // Paths of stacks also work outside of the folder of the app.
+    for command in ["resources", "history -v", "destroy --dry-run Dev/GrantApi"] {
+        run(&format!("{command} Dev/GrantData")).shows("Dev/GrantData/Inner/Orders");
+    }
     run("resources no-such-thing").refuses("neither a deployed stack");
 
     let (_, screen) = on_terminal(&world, &["destroy", "Dev-GrantData", "Dev-GrantApi"], "n\n");

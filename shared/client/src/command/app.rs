@@ -100,7 +100,7 @@ impl App {
             None if !is_app(&path) => {
                 let message = "the current folder has neither a `cdk.json` nor a cloud assembly";
                 return Err(Error::of(Code::AppNotFound, message)
-                    .hint("change to the folder of the app, or name it: `cdkdctl deploy path/to/app`"));
+                    .hint("change to the folder of the app, or name that folder as the first argument"));
             }
             _ => return Self::of_source(path, stacks, options),
         };

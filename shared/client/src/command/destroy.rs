@@ -55,7 +55,7 @@ pub struct Destroy {
     /// The region of the stacks, if they are deployed in more than one
     #[arg(long)]
     region: Option<String>,
-    /// Retains the resources with the logical id of this one instead of deleting them
+    /// Leaves this resource in AWS, and any with the same logical id in the other stacks
     #[arg(long, value_name = "PATH | LOGICAL_ID")]
     retain: Vec<String>,
     /// Retains all resources, and only removes the stacks from cdkd's state

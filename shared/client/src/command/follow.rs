@@ -132,7 +132,8 @@ pub async fn follow_with(
     let name = execution.rsplit(':').next().unwrap_or_default();
     let folder = folder_of(execution);
     terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
-    terminal.note(&terminal.paint(Color::Gray, &format!("run {}", show::short(name))));
+    let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
+    terminal.note(&terminal.paint(Color::Gray, &format!("run {}{kind}", show::short(name))));
     let interrupts = Interrupts::catch();
     let mut earlier = Some(tokio::spawn(earlier_runs(client.clone())));
     let mut work = RunView { constructs: names, ..RunView::default() };
@@ -361,6 +362,8 @@ struct RunView {
     read_plans: BTreeSet<String>,
     /// The steps that were printed, as stack, logical id and start.
     printed: BTreeSet<(String, String, i64)>,
+    /// The resources that the run has replaced, as stack and logical id.
+    replaced: BTreeSet<(String, String)>,
 }
 
 impl RunView {
@@ -429,10 +432,17 @@ impl RunView {
             self.printed.insert((stack.to_owned(), step.logical_id.clone(), step.started))
         });
         new.filter_map(|(step, has_failed)| {
-            let resource = self.constructs.name(stack, &step.logical_id);
+            let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
+            let place = (stack.to_owned(), step.logical_id.clone());
+            match step.operation {
+                Work::Replace => drop(self.replaced.insert(place)),
+                // This is the old resource, or the new one in a rollback.
+                Work::Delete if self.replaced.contains(&place) => resource.push_str(" (the unused one)"),
+                _ => {}
+            }
             Some((
                 step.started + step.milliseconds,
-                line(name_of(stack), resource, step, has_failed, terminal)?,
+                line(name_of(stack), &resource, step, has_failed, terminal)?,
             ))
         })
         .collect()

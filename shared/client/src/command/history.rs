@@ -1,12 +1,15 @@
 //! `history`.
 
-use cdkd_client::{EntryStatus, Error, HistoryItem, Result};
+use std::collections::BTreeSet;
+
+use cdkd_client::{DeployedResource, EntryStatus, Error, HistoryItem, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::history::Entry;
 use cdkd_core::text::one_line;
 use clap::Args;
+use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
 use crate::account::connect;
@@ -56,9 +59,22 @@ impl History {
         } else if items.is_empty() {
             terminal.note("no stack has a history yet");
         } else {
-            let head =
-                ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "", "planned changes"];
-            let rows = items.iter().map(|item| row(item, output.verbose));
+            let head = [
+                "time",
+                "run",
+                "stack",
+                "region",
+                "by (claimed)",
+                "commit (claimed)",
+                "action",
+                "planned changes",
+            ];
+            // An entry has only logical ids. The resources that are still deployed have their construct paths.
+            let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
+            let found: Vec<_> =
+                stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
+            let deployed: Vec<DeployedResource> = found.into_iter().flatten().flatten().collect();
+            let rows = items.iter().map(|item| row(item, &deployed, output.verbose));
             terminal.print(&table(
                 &[head.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>(),
             ));
@@ -75,7 +91,16 @@ fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Val
     })
 }
 
-fn row(HistoryItem { stack, key, entry, fate: status }: &HistoryItem, is_verbose: bool) -> Vec<String> {
+fn row(
+    HistoryItem { stack, key, entry, fate: status }: &HistoryItem,
+    deployed: &[DeployedResource],
+    is_verbose: bool,
+) -> Vec<String> {
+    let name_of = |logical_id: &str| {
+        let found =
+            deployed.iter().find(|resource| resource.stack == *stack && resource.logical_id == logical_id);
+        one_line(found.map_or(logical_id, DeployedResource::name)).into_owned()
+    };
     let status = match status {
         EntryStatus::Current => ", current",
         EntryStatus::Earlier => "",
@@ -89,16 +114,16 @@ fn row(HistoryItem { stack, key, entry, fate: status }: &HistoryItem, is_verbose
         one_line(&entry.claims.started_by).into(),
         one_line(&entry.claims.commit).chars().take(COMMIT).collect(),
         format!("{}{status}", key.occasion),
-        changes(entry, if is_verbose { usize::MAX } else { NAMED }),
+        changes(entry, name_of, if is_verbose { usize::MAX } else { NAMED }),
     ]
 }
 
-fn changes(entry: &Entry, most: usize) -> String {
+fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, most: usize) -> String {
     let moves = entry.moves.iter().map(|moved| format!("move {} to {}", moved.from, moved.to));
     let steps = entry
         .changes
         .iter()
-        .map(|change| format!("{} {}", show::plain(&json!(change.operation)), change.logical_id));
+        .map(|change| format!("{} {}", show::plain(&json!(change.operation)), name_of(&change.logical_id)));
     let mut all: Vec<String> = moves.chain(steps).collect();
     let more = all.split_off(most.min(all.len())).len();
     all.extend((more > 0).then(|| format!("and {more} more")));

@@ -316,7 +316,10 @@ fn described(plan: &HandBack) -> String {
         } else {
             "the old one stays in AWS"
         };
-        format!("  + {id}  {type_name}  {effect}")
+        let path = plan.template["Resources"][id.as_str()]["Metadata"]["aws:cdk:path"].as_str();
+        let name =
+            cdkd_core::text::one_line(path.map_or(id.as_str(), |path| path.trim_end_matches("/Resource")));
+        format!("  + {name}  {type_name}  {effect}")
     }));
     lines.join("\n")
 }

@@ -265,7 +265,7 @@ pub(crate) fn failed_call(
         Code::ProvisioningFailed,
         format!("could not {} `{logical_id}`{of} ({}): {code}: {message}", operation.name(), type_name),
     )
-    .hint(hint)
+    .hint(hint.replace("STACK --retain ID", &format!("{} --retain {logical_id}", key.stack)))
     .detail("logicalId", logical_id)
     .detail("type", type_name)
     .detail("operation", operation.name())
