@@ -149,7 +149,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         match (property == EGRESS, before.is_empty(), desired.is_empty()) {
             (true, true, false) => before = rules_of_new_group().to_vec(),
             (true, false, true) if !before.iter().any(matches_no_traffic) => {
-                desired = rules_of_new_group()[..1].to_vec()
+                desired = rules_of_new_group()[..1].to_vec();
             }
             _ => {}
         }
