@@ -227,6 +227,10 @@ fn gains(printed: &str, template: &Value) -> BTreeSet<BTreeSet<String>> {
     let mut removed = BTreeSet::new();
     for row in rows(printed) {
         let cell = |heading: &str| row.get(heading).cloned().unwrap_or_else(|| vec![""]);
+        // CDK lists its own placeholder "Disallow all traffic", which lets nothing out.
+        if cell("Peer") == ["255.255.255.255/32"] {
+            continue;
+        }
         let permissions = if cell("") == ["+"] { &mut added } else { &mut removed };
         if !row.contains_key("Effect") {
             let cells = row.iter().filter(|(heading, _)| !heading.is_empty());
