@@ -123,8 +123,8 @@ impl Checker<'_> {
     async fn stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
         let records = self.invocation.state.records();
-        let (tree, earlier_lock) =
-            futures::try_join!(records.tree(self.key, &[]), records.read_lock(self.key))?;
+        let earlier_lock = records.read_lock(self.key).await?;
+        let tree = records.tree(self.key, &[]).await?;
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
         let (resources, not_compared) = resources(&record, self.account(), &self.key.region);
