@@ -179,12 +179,17 @@ pub(in crate::plan) fn listed(names: &[impl AsRef<str>]) -> String {
     format!("{}{rest}", shown.join(", "))
 }
 
-#[test]
-fn an_update_that_may_replace_names_the_property_that_decides() {
-    let resource: ResourceView = super::from_json(&serde_json::json!({
-        "type": "AWS::RDS::DBInstance", "operation": "update", "mayReplace": true,
-        "properties": [{ "path": "DBInstanceClass" }, { "path": "BackupRetentionPeriod" }],
-    }));
-    let expected = "only AWS can tell whether the new BackupRetentionPeriod needs a new resource";
-    assert_eq!(uncertainty_in_words(&resource).unwrap(), expected);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_that_may_replace_names_the_property_that_decides() {
+        let resource: ResourceView = crate::plan::show::from_json(&serde_json::json!({
+                "type": "AWS::RDS::DBInstance", "operation": "update", "mayReplace": true,
+                "properties": [{ "path": "DBInstanceClass" }, { "path": "BackupRetentionPeriod" }],
+        }));
+        let expected = "only AWS can tell whether the new BackupRetentionPeriod needs a new resource";
+        assert_eq!(uncertainty_in_words(&resource).unwrap(), expected);
+    }
 }
