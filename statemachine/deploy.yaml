@@ -11,7 +11,7 @@ steps:
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input}
   Assign: {run: $response.run, stacks: $stacksOfLevels, phase: deploy, summaries: [], error: null,
     publish: [], publishOnly: $response.publishOnly, cloudFormationStacks: "[$response.cloudFormationStacks]", published: 0, skipped: 0,
-    applied: [], held: [], cleanedUp: [], watches: false, until: null}
+    applied: [], early: [], held: [], cleanedUp: [], watches: false, until: null}
   Output: {notices: $response.notices, warnings: $response.warnings, toolStacks: "[$response.toolStacks]"}
 - Anything to deploy?: The assembly, or what the input selects of it, may be empty
   choose:
@@ -100,8 +100,9 @@ steps:
   choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}
 - Prepare: Also refuses a plan that is outdated, not approved or loses data, and finds moves and unchanged stacks
   like: Prepare
+  payload: {run: $run, stacks: "[$stacks.ref]", early: $mayStartEarly}
   Assign: {stacks: $stacksAfterPreparing, summaries: "[$response.unchanged]", applied: $idsOfUnchanged, cleanedUp: $idsOfUnchanged,
-    watches: $response.watches = true}
+    watches: $response.watches = true, early: "[$response.early]"}
   Output: {moves: $exists($response.moves)}
 - What has it found?: Without moves, no record has changed so far
   choose: {$input.moves: Move resources, $count($summaries) > 0: Unlock unchanged stacks, else: Deploy stacks}
@@ -119,17 +120,41 @@ steps:
   Assign: {stacks: $stacksAfterMap, phase: cleanUp, applied: "[$applied, $states.result.applied]", held: "[$states.result.held]",
     cleanedUp: "[$cleanedUp, $states.result.cleanedUp]", summaries: "[$summaries, $states.result.row]"}
   steps:
-  - on error: Abort apply
-  - Does it have to wait?: {like: "Does it have to wait?", choose: {else: Resolve}}
+  - Does it have to wait?: Only the stacks before it count, and a new stack may begin before they have ended
+    choose:
+      $input.early = true: {Assign: {item: $input}, Next: Resolve early}
+      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait for its turn}
+      else: Resolve
+    Assign: {item: $input}
+
+  # Whatever fails before the turn is tried again in it.
+  - on error: Wait for its turn
+  - Resolve early: Plans the passive resources whose values exist already
+    call: resolve early
+    Output: {planned: $response.planned}
+  - Is it still early?: The producers may have ended meanwhile
+    choose: {$input.planned: Create early, else: Wait for its turn}
+  - Create early: Creates them until more values exist or the producers end; later steps continue the open calls
+    call: provision createEarly
+    Output: {status: $response.status}
+  - Can more start early?: Each round has more values than the one before
+    choose: {$input.status = 'more': Create early, $input.status = 'outdated': Resolve early, else: Wait for its turn}
+
+  - on error: Has it started early?
   - Wait for its turn
-  - Are its producers applied?: Otherwise the stack stays as it is
-    choose: {$input.go: Resolve, else: Not started}
+  - Are its producers applied?: Otherwise the stack ends as it was before the run
+    choose:
+      $input.go: Resolve
+      $item.early = true: {Assign: {failure: null}, Next: Wait for early consumers}
+      else: Not started
   - Not started
   - Resolve: Compares the template with the record and plans the steps
     call: resolve
     Assign: {deletes: $response.deletes, cleanUpLater: $response.held, scans: $response.scan = true,
       hasProxy: $response.proxy = true, isWatched: $response.watched = true}
     Output: $response
+
+  - on error: Abort apply
   - Anything to change?: Creates and updates first, then deletes
     choose:
       $input.applies > 0: Apply
@@ -142,6 +167,7 @@ steps:
     Assign: {deletes: $response.deletes}
   - Is anything left to delete?: Without deletes there is nothing between publishing and the end
     choose:
+      $input.awaitsConsumers = true: {Assign: {failure: $input.error}, Next: Wait for early consumers}
       $exists($input.error): {Assign: {failure: $input.error}, Next: Rolled back}
       $isWatched: Stage
       $cleanUpLater or $deletes > 0: Publish
@@ -186,9 +212,30 @@ steps:
   - Clean-up at once failed: "It is deployed: consumers may start; its deletes wait for the next run"
     like: Stack failed
     result: {succeeded: true, applied: $item.id}
+
+  - on error: Abort apply
+  - Has it started early?: Then it may have resources, although it has no plan
+    choose: {$item.early = true: Wait for early consumers, else: Abort apply}
+  - Wait for early consumers: Tells later stacks to undo their early creates, and waits for them; no function runs meanwhile
+    call: save-state awaitConsumers
+    Resource: arn:${Partition}:states:::lambda:invoke.waitForTaskToken
+    payload: {run: $run, stack: $item.ref, turn: $turn, token: $states.context.Task.Token}
+    TimeoutSeconds: 86400
+    Assign: {item: $item, isNeeded: $not($states.result.go)}
+  - Roll back: Undoes what the stack has created, unless a later stack may still use it
+    call: provision rollBack
+    payload: {run: $run, stack: $item.ref, error: $failure, isNeeded: $isNeeded}
+    until: Is it rolled back?
   - Abort apply: {like: Abort stack}
   - Apply failed: Stacks that need this one are not started
     like: Stack failed
+    Next: May a rollback wait for it?
+  - May a rollback wait for it?: Only if it has started early
+    choose: {$item.early = true: Signal early producers, else: "Does any stack wait for it?"}
+  - Signal early producers: If they cannot be told, the whole run ends, because they would wait for ever
+    call: save-state signalProducers
+    Assign: null
+    on error: null
   - Does any stack wait for it?
   - Signal followers
   - Stack ended

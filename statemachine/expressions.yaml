@@ -71,7 +71,11 @@ idsOfUnchanged: "[$response.unchanged.(stack & '/' & region)]"
 mapped: $states.context.Map.Item.Value
 # In a deploy, a stack waits for those that it needs. In a destroy, they wait for it.
 needing: "([$stacks[$mapped.id in needs].id])"
-turnToDeploy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': [$mapped.needs], 'followers': [$needing[$not($ in $applied)]]}"
+turnToDeploy: |
+  {'id': $mapped.id, 'ref': $mapped.ref, 'after': [$mapped.needs], 'followers': [$needing[$not($ in $applied)]],
+   'early': $mapped.id in $early}
+# Whether new stacks may create resources before their turn. A failed producer has to wait for them, which it cannot across waves.
+mayStartEarly: ($not($isLarge) and $stacksAtOnce > 1 and $not($execution.Input.noEarlyCreates = true))
 turnToDestroy: "{'id': $mapped.id, 'ref': $mapped.ref, 'after': $needing, 'followers': [$mapped.needs]}"
 # What a function needs to wake the followers of the stack.
 turn: "{'phase': $phase, 'followers': $item.followers}"

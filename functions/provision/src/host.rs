@@ -15,6 +15,7 @@ use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::{Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::exports::Published;
 use cdkd_core::run::RunOperation;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::services::Operation;
@@ -27,6 +28,7 @@ use cdkd_core::{Error, Result};
 use crate::context::{Context, rate};
 use crate::exports::Exports;
 use crate::macros::ConfirmedMacros;
+use crate::offers::OfferedValues;
 use crate::owners;
 use crate::providers::cloud_control::CloudControlProvider;
 use crate::providers::custom::CustomProvider;
@@ -44,6 +46,7 @@ pub(crate) struct AwsHost<'s> {
     neighbours: Vec<RecordKey>,
     watch: Watch<'s>,
     macros: ConfirmedMacros,
+    offered: OfferedValues,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
     stack: StackProvider<'s>,
@@ -64,6 +67,7 @@ impl<'s> AwsHost<'s> {
             neighbours: config.stacks().into_iter().filter(|key| *key != context.session.key).collect(),
             watch: Watch::new(context.session, triggers),
             macros: ConfirmedMacros::default(),
+            offered: OfferedValues::default(),
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),
             stack: StackProvider::new(context),
@@ -163,6 +167,10 @@ impl Host for AwsHost<'_> {
 
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>> {
         Box::pin(self.exports.withdraw_replaced(step, &self.neighbours))
+    }
+
+    fn offer(&self, values: Published) -> Pending<'_, Result<()>> {
+        Box::pin(self.offered.add(&self.exports, values))
     }
 
     fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>> {

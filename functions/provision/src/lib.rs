@@ -3,7 +3,9 @@
 //! | action | does |
 //! |---|---|
 //! | `recover` | finishes the calls that a dead run left open |
+//! | `createEarly` | creates passive resources of a new stack before its producers have ended |
 //! | `apply` | creates, updates and replaces resources; if one fails, undoes what this run did |
+//! | `rollBack` | undoes early creates, or a failed apply that had to wait for those of later stacks |
 //! | `undo` | undoes what this run did, because an alarm has gone off |
 //! | `publishProxy` | gives the proxy stack the new exports before a clean-up that may not take place |
 //! | `cleanUp` | deletes resources that the template no longer has, and those that were replaced |
@@ -14,9 +16,11 @@
 
 mod context;
 mod diagnosis;
+mod early;
 mod exports;
 mod host;
 mod macros;
+mod offers;
 mod owners;
 mod progress;
 mod providers;
@@ -58,13 +62,31 @@ struct Payload {
     action: Action,
     run: Run,
     stack: StackRef,
+    /// For `rollBack`: the error of the stack, if it has one of its own.
+    error: Option<CaughtError>,
+    /// For `rollBack`: whether the resources have to stay for a later stack.
+    #[serde(default, rename = "isNeeded")]
+    is_needed: bool,
 }
 
-#[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Action {
     Recover,
+    CreateEarly,
     Apply,
+    RollBack,
+    Undo,
+    PublishProxy,
+    CleanUp,
+}
+
+/// What an invocation does under the lock of its stack.
+enum Job<'j> {
+    Recover,
+    CreateEarly(&'j early::Round<'j>),
+    Apply,
+    RollBack(early::Rollback),
     Undo,
     PublishProxy,
     CleanUp,
@@ -78,6 +100,9 @@ struct Response {
     /// The error with which the stack fails. With `done`, the stack is rolled back, and stays locked because the run watches alarms.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<CaughtError>,
+    /// Whether the stack has an error, and is not rolled back yet because later stacks may have started early.
+    #[serde(rename = "awaitsConsumers", skip_serializing_if = "std::ops::Not::not")]
+    awaits_consumers: bool,
     stack: StackRef,
 }
 
@@ -86,64 +111,53 @@ struct Response {
 enum Status {
     /// Work is left, so the function has to be invoked again.
     More,
+    /// Further early creates have their values, so the next round has to be planned.
+    Outdated,
     Done,
     Failed,
 }
 
 impl Response {
+    const fn new(status: Status, stack: StackRef) -> Self {
+        Self { status, deletes: 0, error: None, awaits_consumers: false, stack }
+    }
+
     fn of(worked: Worked, stack: StackRef) -> Self {
         match worked {
-            Worked::More { deletes } => Response { status: Status::More, deletes, error: None, stack },
-            Worked::Done { deletes } => Response { status: Status::Done, deletes, error: None, stack },
+            Worked::More { deletes } => Self { deletes, ..Self::new(Status::More, stack) },
+            Worked::Done { deletes } => Self { deletes, ..Self::new(Status::Done, stack) },
             Worked::Failed(error, left) => {
                 let error = error.detail("outcome", left.name());
-                Response { status: Status::Failed, deletes: 0, error: Some(CaughtError::from(&error)), stack }
+                Self { error: Some(CaughtError::from(&error)), ..Self::new(Status::Failed, stack) }
             }
+            Worked::AwaitsConsumers(error) => Self {
+                error: Some(CaughtError::from(&error)),
+                awaits_consumers: true,
+                ..Self::new(Status::Done, stack)
+            },
         }
     }
 }
 
-/// Returns `{status: "more" | "done" | "failed", deletes, error?, stack}` for `{action, run, stack}`.
+/// Returns `{status, deletes, error?, stack}` for `{action, run, stack}`. See `docs/contracts.md`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let Payload { action, run, stack } = parse_payload(payload, "provision")
-        .map_err(|error| error.hint("`action` is one of recover, apply, undo, publishProxy, cleanUp"))?;
-    // A fifth of the time, but 1.5 to 15 seconds, is kept free to save the records and to answer.
-    let limit = invocation.left(Duration::ZERO);
-    let margin = (limit / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15));
-    let worked = Session::work_on(&invocation, &run, &stack, async |session| {
-        let mut records = session.record().await?;
-        let config = invocation.runs.documents(&run).read::<RunConfig>().await?;
-        if action != Action::Apply {
-            invocation.runs.documents(&run).recall_locks().await;
+    let hint = "`action` is one of recover, createEarly, apply, rollBack, undo, publishProxy, cleanUp";
+    let Payload { action, run, stack, error, is_needed } =
+        parse_payload(payload, "provision").map_err(|error| error.hint(hint))?;
+    let job = match action {
+        Action::CreateEarly => return respond(&Box::pin(early::create(&invocation, &run, stack)).await?),
+        Action::Recover => Job::Recover,
+        Action::Apply => Job::Apply,
+        Action::RollBack => {
+            Job::RollBack(early::Rollback::new(&stack, error.as_ref().map(CaughtError::explain), is_needed))
         }
-        let acting = Box::pin(assume_role(session, &config, action, &mut records)).await?;
-        let context = Context::new(session, acting, records.record.clone(), margin);
-        let host = AwsHost::new(&context, records, &config);
-        let engine = Engine::new(&host, settings_of(&context, &config, action), &session.found);
-        let ended = Notify::new();
-        let work = async {
-            let worked = Box::pin(work(&engine, &host, &config, action, &stack)).await;
-            ended.notify_one();
-            // The record has to say what is true, even after a failure.
-            let mut records = host.exports.records.lock().await;
-            records.record = context.record.borrow().clone();
-            match save(session, &stack, &engine.log, &mut records).await {
-                Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
-                // If the work has failed too, its error came first and is the one to report.
-                Err(error) => Err(worked.err().unwrap_or(error)),
-            }
-        };
-        progress::follow(session, &stack, &engine.log, &ended, Box::pin(work)).await
-    });
-    let documents = invocation.runs.documents(&run);
-    let worked = match action {
-        Action::Recover => worked.await,
-        _ => documents.while_reading_ahead(&stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
+        Action::Undo => Job::Undo,
+        Action::PublishProxy => Job::PublishProxy,
+        Action::CleanUp => Job::CleanUp,
     };
-    // The outer result is that of the session and the save, and the inner one that of the work.
-    let (worked, journal) = worked?;
-    let (worked, stack) = worked?;
-    let mut response = Response::of(worked, stack.with_journal(journal));
+    let (worked, stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
+    let mut response = Response::of(worked, stack);
+    let documents = invocation.runs.documents(&run);
     let is_rolled_back = |error: &Error| UnfinishedState::of_error(error) == UnfinishedState::RolledBack;
     // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be taken back.
     // Its commit reports the error.
@@ -160,15 +174,73 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     respond(&response)
 }
 
+/// Returns the time that is kept free to save the records and to answer: a fifth, but 1.5 to 15 seconds.
+fn margin_of(invocation: &Invocation) -> Duration {
+    (invocation.left(Duration::ZERO) / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15))
+}
+
+/// Does a job under the lock of the stack. Returns its end, and the stack as the next step needs it.
+async fn in_session(
+    invocation: &Invocation,
+    run: &Run,
+    stack: &StackRef,
+    job: &Job<'_>,
+) -> Result<(Worked, StackRef)> {
+    let margin = margin_of(invocation);
+    let documents = invocation.runs.documents(run);
+    let worked = Session::work_on(invocation, run, stack, async |session| {
+        let mut records = session.record().await?;
+        if let Job::RollBack(rollback) = job
+            && let Some(worked) = rollback.without_calls(session, records.record.is_empty())
+        {
+            // Leaving the session says that the journal is on record.
+            if !session.found.changes.is_empty() {
+                records.save().await?;
+            }
+            return Ok(Ok((worked, stack.clone())));
+        }
+        let config = documents.read::<RunConfig>().await?;
+        if !matches!(job, Job::Apply) {
+            documents.recall_locks().await;
+        }
+        let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
+        let context = Context::new(session, acting, records.record.clone(), margin);
+        let host = AwsHost::new(&context, records, &config);
+        let engine = Engine::new(&host, settings_of(&context, &config, job), &session.found);
+        let ended = Notify::new();
+        let work = async {
+            let worked = Box::pin(work(&engine, &host, &config, job, stack)).await;
+            ended.notify_one();
+            // The record has to say what is true, even after a failure.
+            let mut records = host.exports.records.lock().await;
+            records.record = context.record.borrow().clone();
+            match save(session, stack, &engine.log, &mut records).await {
+                Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
+                // If the work has failed too, its error came first and is the one to report.
+                Err(error) => Err(worked.err().unwrap_or(error)),
+            }
+        };
+        progress::follow(session, stack, &engine.log, &ended, Box::pin(work)).await
+    });
+    let worked = match job {
+        Job::Recover => worked.await,
+        _ => documents.while_reading_ahead(stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
+    };
+    // The outer result is that of the session and the save, and the inner one that of the work.
+    let (worked, journal) = worked?;
+    let (worked, stack) = worked?;
+    Ok((worked, stack.with_journal(journal)))
+}
+
 /// Returns the invocation with the role of this step. That role is on record before the first call, for whoever finishes the calls.
 async fn assume_role(
     session: &Session,
     config: &RunConfig,
-    action: Action,
+    job: &Job<'_>,
     records: &mut StackRecordStore,
 ) -> Result<Invocation> {
     let Session { invocation, key, run, found, .. } = session;
-    if action == Action::Recover {
+    if matches!(job, Job::Recover) {
         let role = role::of_recovery(&records.record, !found.open.is_empty());
         return invocation.acting_as(role.as_ref()).await;
     }
@@ -226,7 +298,7 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     Ok(documents.write_once(stack, &name, done, both).await?.1)
 }
 
-fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Settings {
+fn settings_of(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> Settings {
     let Session { key, nonce, .. } = context.session;
     let invocation = &context.acting;
     let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
@@ -242,7 +314,7 @@ fn settings_of(context: &Context<'_>, config: &RunConfig, action: Action) -> Set
         // The options of this run say nothing about the calls of an earlier one.
         routing: invocation
             .settings
-            .routing(key, if action == Action::Recover { None } else { Some(config) }),
+            .routing(key, if matches!(job, Job::Recover) { None } else { Some(config) }),
         permission_delay: millis(invocation.settings.permission_delay),
     }
 }
@@ -251,19 +323,21 @@ async fn work(
     engine: &Engine<'_>,
     host: &AwsHost<'_>,
     config: &RunConfig,
-    action: Action,
+    job: &Job<'_>,
     stack: &StackRef,
 ) -> Result<Worked> {
     let Session { run, key, .. } = host.exports.session;
-    match action {
+    match job {
         // All stacks of a run are recovered in one state, so only the error can say which has failed.
-        Action::Recover => engine
+        Job::Recover => engine
             .recover()
             .await
             .map_err(|error| error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())),
-        Action::Apply => Box::pin(apply(engine, host, config, stack)).await,
-        Action::Undo => Box::pin(undo(engine, host, config, stack)).await,
-        Action::CleanUp if run.operation == RunOperation::Destroy => {
+        Job::Apply => Box::pin(apply(engine, host, config, stack)).await,
+        Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
+        Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
+        Job::Undo => Box::pin(undo(engine, host, config, stack, error_of_stack())).await,
+        Job::CleanUp if run.operation == RunOperation::Destroy => {
             let task = config.destroy()?;
             let plan = plan::destroy(key, &host.record().borrow(), &task.retained())?;
             let has_proxy =
@@ -275,11 +349,11 @@ async fn work(
                 delete.await
             }
         }
-        Action::PublishProxy => match Box::pin(publish_proxy(host, config, stack, action)).await {
+        Job::PublishProxy => match Box::pin(publish_proxy(host, config, stack, job)).await {
             Ok(_) => Ok(Worked::Done { deletes: 0 }),
             Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
         },
-        Action::CleanUp => Box::pin(delete_left_over(engine, host, config, stack))
+        Job::CleanUp => Box::pin(delete_left_over(engine, host, config, stack))
             .await
             .or_else(|error| clean_up::after_failure(&error).map(|left| Worked::Failed(error, left))),
     }
@@ -336,10 +410,11 @@ async fn undo(
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
+    error: Error,
 ) -> Result<Worked> {
     let plan = planned(host, config, stack).await?.plan;
     let options = options_of(host.exports.session, config)?;
-    let worked = Box::pin(engine.roll_back(&plan, &options, error_of_stack())).await?;
+    let worked = Box::pin(engine.roll_back(&plan, &options, error)).await?;
     if let (Some(proxy), Worked::Failed(_, UnfinishedState::RolledBack)) = (&plan.proxy, &worked) {
         Box::pin(host.exports.restore_proxy(stack, proxy)).await;
     }
@@ -366,7 +441,7 @@ async fn publish_proxy(
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
-    action: Action,
+    job: &Job<'_>,
 ) -> Result<PlannedStack> {
     let mut planned = planned(host, config, stack).await?;
     // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
@@ -374,7 +449,7 @@ async fn publish_proxy(
         planned.plan.proxy = None;
     }
     if let Some(proxy) = &planned.plan.proxy {
-        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, action == Action::CleanUp)).await?;
+        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, matches!(job, Job::CleanUp))).await?;
     }
     Ok(planned)
 }
@@ -387,7 +462,7 @@ async fn delete_left_over(
     stack: &StackRef,
 ) -> Result<Worked> {
     let exports = &host.exports;
-    let planned = Box::pin(publish_proxy(host, config, stack, Action::CleanUp)).await?;
+    let planned = Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)).await?;
     let plan = &planned.plan;
     let proxy = planned.plan.proxy.as_ref();
     exports.withdraw_held(stack, &plan.held).await?;
@@ -402,8 +477,14 @@ async fn delete_left_over(
 /// Returns the stack with its plan, and puts its id on record.
 async fn planned(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
     let session = host.exports.session;
+    let stack_id = note_stack_id(host).await;
+    session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
+}
+
+/// Returns the `AWS::StackId`, which it puts on record.
+async fn note_stack_id(host: &AwsHost<'_>) -> String {
+    let session = host.exports.session;
     let is_stored = host.exports.records.lock().await.stored("").is_some();
     note_deploy(&mut host.record().borrow_mut(), is_stored, &session.stack_id);
-    let stack_id = stack_id_of(&host.record().borrow(), &session.stack_id);
-    session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
+    stack_id_of(&host.record().borrow(), &session.stack_id)
 }

@@ -7,6 +7,7 @@
 //! | `{action: "prepare", run, stacks}` | plans and judges the run, and notes what its stacks have to know |
 //! | `{action: "survey", run, stacks}` | reads every resource of an adoption, and finds the attributes that only CloudFormation knows |
 //! | `{action: "adopt", run, stacks}` | plans and judges an adoption, so that it is refused before CloudFormation gives anything up |
+//! | `{action: "early", run, stack}` | plans what a new stack can create before its producers have ended |
 //! | `{run, stack}` | plans one stack, and records how its exports and imports change before it looks at other stacks |
 //! | `{run, stacks}` in a dry run | plans all stacks |
 //!
@@ -16,6 +17,7 @@
 mod adoption;
 mod check;
 mod dry_run;
+mod early;
 mod intent;
 mod moves;
 mod names;
@@ -43,9 +45,23 @@ const AT_ONCE: usize = 40;
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Payload {
-    Prepare { action: Action, run: Run, stacks: Vec<StackRef> },
-    One { run: Run, stack: StackRef },
-    DryRun { run: Run, stacks: Vec<StackRef> },
+    Prepare {
+        action: Action,
+        run: Run,
+        stacks: Vec<StackRef>,
+        /// Whether new stacks may start early. An execution that an earlier version of cdkd has begun has no steps for that.
+        #[serde(default)]
+        early: bool,
+    },
+    One {
+        action: Option<StackAction>,
+        run: Run,
+        stack: StackRef,
+    },
+    DryRun {
+        run: Run,
+        stacks: Vec<StackRef>,
+    },
 }
 
 #[derive(Deserialize)]
@@ -55,6 +71,12 @@ enum Action {
     Prepare,
     Survey,
     Adopt,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum StackAction {
+    Early,
 }
 
 #[derive(Serialize)]
@@ -72,31 +94,34 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "resolve").map_err(|error| {
         error.hint(
-            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, survey or adopt",
+            "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, survey, adopt or early",
         )
     })?;
     match payload {
-        Payload::Prepare { action: Action::Check, run, stacks } => {
+        Payload::Prepare { action: Action::Check, run, stacks, .. } => {
             respond(&check::check(&invocation, &run, &stacks).await?)
         }
-        Payload::Prepare { action: Action::Survey, run, stacks } => {
+        Payload::Prepare { action: Action::Survey, run, stacks, .. } => {
             respond(&Box::pin(adoption::survey(&invocation, &run, &stacks)).await?)
         }
-        Payload::Prepare { action: Action::Adopt, run, stacks } => {
+        Payload::Prepare { action: Action::Adopt, run, stacks, .. } => {
             respond(&Box::pin(adoption::judge(&invocation, &run, &stacks)).await?)
         }
-        Payload::Prepare { action: Action::Prepare, run, stacks }
+        Payload::Prepare { action: Action::Prepare, run, stacks, .. }
             if run.operation == RunOperation::Destroy =>
         {
             respond(&Box::pin(prepare::destroy(&invocation, &run, &stacks)).await?)
         }
-        Payload::Prepare { action: Action::Prepare, run, stacks } => {
-            respond(&Box::pin(prepare::deploy(&invocation, &run, &stacks)).await?)
+        Payload::Prepare { action: Action::Prepare, run, stacks, early } => {
+            respond(&Box::pin(prepare::deploy(&invocation, &run, &stacks, early)).await?)
         }
-        Payload::One { run, stack } if run.operation == RunOperation::Destroy => {
+        Payload::One { action: Some(StackAction::Early), run, stack } => {
+            respond(&Box::pin(early::plan_round(&invocation, &run, stack)).await?)
+        }
+        Payload::One { run, stack, .. } if run.operation == RunOperation::Destroy => {
             respond(&Box::pin(turn::destroy(&invocation, &run, &stack)).await?)
         }
-        Payload::One { run, stack } => respond(&Box::pin(turn::deploy(&invocation, &run, &stack)).await?),
+        Payload::One { run, stack, .. } => respond(&Box::pin(turn::deploy(&invocation, &run, &stack)).await?),
         Payload::DryRun { run, stacks } => {
             let of_execution = if run.operation == RunOperation::Destroy {
                 Box::pin(dry_run::destroy(&invocation, &run)).await?

@@ -17,7 +17,7 @@ use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commi
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
-use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::run::{Document as _, Run, StackRef, early};
 use cdkd_core::{Code, Error, Result};
 use serde::Serialize;
 
@@ -41,11 +41,21 @@ pub(crate) struct PrepareResponse {
     /// Whether alarms have to be watched before anything is published.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watches: bool,
+    /// The ids of the stacks that create resources before their turn.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub early: Vec<String>,
 }
 
 impl From<Run> for PrepareResponse {
     fn from(run: Run) -> Self {
-        Self { run, moves: None, unchanged: Vec::new(), needs: BTreeMap::new(), watches: false }
+        Self {
+            run,
+            moves: None,
+            unchanged: Vec::new(),
+            needs: BTreeMap::new(),
+            watches: false,
+            early: Vec::new(),
+        }
     }
 }
 
@@ -54,6 +64,7 @@ pub(crate) async fn deploy(
     invocation: &Invocation,
     run: &Run,
     stacks: &[StackRef],
+    may_start_early: bool,
 ) -> Result<PrepareResponse> {
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let view = View::ahead_of_run(invocation, run, config.deploy()?);
@@ -69,6 +80,12 @@ pub(crate) async fn deploy(
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
     }
+    // A stack without its assets is going to fail, so that early creates would only have to be undone.
+    if may_start_early && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME)) {
+        early::choose(&plan, &mut prepared)?;
+    }
+    let early =
+        prepared.iter().filter(|(_, stack)| stack.early.is_some()).map(|(id, _)| id.clone()).collect();
     let known = view.keep_foreign_exports(run.clone()).await?;
     let staged = plan.stacks.iter().filter(|stack| stack.record().is_staged());
     let prepared = Prepared {
@@ -88,6 +105,7 @@ pub(crate) async fn deploy(
     run.documents.extend(listed.documents);
     Ok(PrepareResponse {
         run,
+        early,
         watches: watched_since.is_some(),
         moves: Some(prepared.moves.len()).filter(|count| *count > 0),
         needs: unchanged.bypass(&config.levels).into_iter().map(|(key, needs)| (id(&key), needs)).collect(),

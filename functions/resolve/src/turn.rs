@@ -1,7 +1,7 @@
 //! Plans one stack when its turn has come, with the values that earlier stacks have produced.
 
-use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
+use cdkd_aws::{Invocation, settings};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
@@ -49,6 +49,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let Deployment { stack: unplanned, mut planned } = deployment;
     planned.note_arriving_exports(&dropped);
     dropped.extend(planned.dropped());
+    planned.plan.early_until = of_stack.early.is_some().then(settings::now);
     planned.hold(of_stack);
     let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
@@ -102,7 +103,8 @@ async fn staged(
     Ok(stacks)
 }
 
-async fn plan(
+/// Plans a stack. `staged` has the values of the stacks before it that are not on record.
+pub(crate) async fn plan(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
@@ -114,7 +116,9 @@ async fn plan(
     let mut stack = Box::pin(read::stack(invocation, run, stack, config, Lookups::default())).await?;
     stack.recreate.clone_from(&prepared.recreate);
     stack.retire.clone_from(&prepared.retire);
-    // The producers in this run have been applied by now, so no planned values are needed.
+    if prepared.early.is_some() {
+        stack.plan_as_new();
+    }
     let view = View::of_run(invocation, run, config.deploy()?);
     let imported = view.import(stack.key(), &stack.reads(), staged, dropped).await?;
     let planned = read::plan(invocation, &stack, &imported).await?;

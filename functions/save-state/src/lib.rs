@@ -7,6 +7,8 @@
 //! | `wave` | returns the stacks of a large run that have their turn next |
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
+//! | `awaitConsumers` | lets a stack that has failed wait until later ones have undone their early creates |
+//! | `signalProducers` | tells those that wait so whether anything is left of a stack |
 //! | `publish` | makes the outputs of a stack visible after its apply |
 //! | `stage` | shows them only to the stacks of the run, because that watches alarms |
 //! | `watch` | looks at the alarms of a deploy |
@@ -39,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::ending::{abort, finish, notify};
-use crate::locking::{begin, turn, unlock};
+use crate::locking::{begin, early, turn, unlock};
 use crate::saving::{commit, convert, moves, stage, watch};
 use crate::scheduled::sweep;
 
@@ -56,6 +58,11 @@ enum Payload {
     },
     Wait(turn::WaitPayload),
     Signal(turn::SignalPayload),
+    AwaitConsumers(early::Payload),
+    SignalProducers {
+        run: Run,
+        stack: StackRef,
+    },
     Publish {
         run: Run,
         stack: StackRef,
@@ -104,7 +111,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of begin, move, wave, wait, signal, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let hint = "`action` is one of begin, move, wave, wait, signal, awaitConsumers, signalProducers, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let response = match payload {
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
@@ -114,6 +121,12 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         }
         Payload::Wait(payload) => respond(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
         Payload::Signal(payload) => respond(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
+        Payload::AwaitConsumers(payload) => {
+            respond(&early::await_consumers(payload, &invocation).await.map(|()| Nothing {})?)
+        }
+        Payload::SignalProducers { run, stack } => {
+            respond(&early::signal_producers(&invocation, &run, &stack).await.map(|()| Nothing {})?)
+        }
         Payload::Publish { run, stack } => {
             respond(&Box::pin(commit::publish(&invocation, &run, stack)).await?)
         }

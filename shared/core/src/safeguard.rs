@@ -76,10 +76,14 @@ pub enum Safeguard {
     CheckBeforeRelease,
     /// An attribute of a resource that will be updated may change.
     DoubtAttributes,
+    /// A producer is rolled back only after the early creates of later stacks.
+    UndoEarlyCreatesFirst,
+    /// The record of a producer says which resources it offers, so that a later run looks for their holders.
+    ExposeEarlyValues,
 }
 
 impl Safeguard {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 34] = [
         Self::ProveOwnership,
         Self::CheckBeforeCreate,
         Self::KeepSharedResources,
@@ -112,6 +116,8 @@ impl Safeguard {
         Self::PublishProxyStackEarly,
         Self::CheckBeforeRelease,
         Self::DoubtAttributes,
+        Self::UndoEarlyCreatesFirst,
+        Self::ExposeEarlyValues,
     ];
 
     pub fn is_on(self) -> bool {

@@ -22,6 +22,7 @@ mod code_updates;
 mod command;
 mod custom;
 mod drift;
+mod early_creates;
 mod estate;
 mod faults;
 mod followers;

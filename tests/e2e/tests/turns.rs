@@ -12,7 +12,7 @@ use cdkd_fault_proxy::{FaultRule, When};
 use serde_json::json;
 
 #[track_caller]
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
+pub fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
         assert!(began.elapsed() < PATIENCE, "not so: {what}");

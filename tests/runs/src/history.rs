@@ -27,6 +27,9 @@ pub struct History {
     /// Whether the steps after the first only move queues, so that none may come or go.
     #[serde(default, rename = "onlyMoves")]
     pub only_moves: bool,
+    /// Whether each request to Cloud Control takes up to several seconds.
+    #[serde(default, rename = "hasSlowResources")]
+    pub has_slow_resources: bool,
     /// The family of resource types, if the history is about the [lifecycle](crate::lifecycle) of resources.
     #[serde(default)]
     pub family: Option<usize>,
@@ -43,6 +46,7 @@ impl fmt::Display for History {
             ("stacksPerWave", json!(self.stacks_per_wave)),
             ("abroad", json!(self.abroad)),
             ("onlyMoves", json!(self.only_moves.then_some(true))),
+            ("hasSlowResources", json!(self.has_slow_resources.then_some(true))),
             ("family", json!(self.family)),
         ];
         for (name, value) in settings.iter().filter(|(_, value)| !value.is_null()) {
@@ -224,6 +228,8 @@ pub struct Deploy {
     /// Whether it goes off with the first change of a resource, and not only after the last.
     #[serde(skip_serializing_if = "is_default")]
     pub is_alarm_early: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_early_creates: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -82,6 +82,7 @@ impl History {
     fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {
         account.lambda.stacks_per_wave.set(self.stacks_per_wave);
         account.abroad.set(self.abroad);
+        account.cloud_control.borrow_mut().are_slow = self.has_slow_resources;
         let played =
             AssertUnwindSafe(|| runtime::run(self.seed, Box::pin(play::play(account, self, finishes))));
         safeguard::without(self.switched_off, || panic::catch_unwind(played)).unwrap_or_else(|panic| {
@@ -131,6 +132,8 @@ pub enum Subject {
     Apps,
     /// Queues that only move between two stacks
     Moves,
+    /// First deploys, in which stacks start early
+    FirstDeploys,
     /// Resources of many types, whose requests fail in all ways
     Lifecycle,
 }
@@ -151,6 +154,7 @@ impl Search {
         let history = match self.subject {
             Subject::Apps => generate::history(seed, &self.without),
             Subject::Moves => generate::moves::history(seed),
+            Subject::FirstDeploys => generate::first::history(seed),
             Subject::Lifecycle => lifecycle::generate::history(seed),
         };
         History { switched_off: self.switched_off, ..history }

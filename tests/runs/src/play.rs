@@ -74,6 +74,9 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
         account.tell(|| "---- the faults stop".to_owned());
         player.finish().await.map_err(|violation| violation.at(history.steps.len()))?;
     }
+    for outcome in &player.checker.early_outcomes {
+        *player.coverage.ends.entry(format!("Early start {outcome}")).or_default() += 1;
+    }
     Ok(player.coverage)
 }
 
@@ -487,7 +490,7 @@ impl Player<'_> {
             "stackTags": deploy.tag.map(|tag| json!({ TAG: format!("t{tag}") })),
             "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
             "recreate": recreate.as_ref().map(|pair| [&pair.0]), "allowDataLoss": may_lose.as_ref().map(|pair| [&pair.0]),
-            "appName": app_name, "prune": deploy.prunes,
+            "appName": app_name, "prune": deploy.prunes, "noEarlyCreates": deploy.no_early_creates,
             "expireIn": deploy.expires.then_some("1h"), "startedBy": format!("team-{}", deploy.app),
             "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),
             "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),

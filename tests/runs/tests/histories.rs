@@ -11,6 +11,7 @@ use cdkd_runs::{History, Search, Subject, search};
 
 const HISTORIES: u64 = 200;
 const HISTORIES_OF_MOVES: u64 = 100;
+const HISTORIES_OF_FIRST_DEPLOYS: u64 = 120;
 const HISTORIES_OF_LIFECYCLES: u64 = 800;
 
 /// The state machines and functions that change stacks or their storage, with their inputs.
@@ -90,6 +91,19 @@ fn p33_a_moved_resource_has_exactly_one_owner_wherever_a_run_ends() {
             "few runs end as `{end}`: {:?}",
             coverage.ends
         );
+    }
+}
+
+#[test]
+fn p37_early_creates_lose_nothing_wherever_a_run_ends() {
+    let how = Search { subject: Subject::FirstDeploys, ..Search::default() };
+    let (coverage, found) = search(0..HISTORIES_OF_FIRST_DEPLOYS, &how);
+    if let Some(first) = found.first() {
+        panic!("{}", first.shrunk());
+    }
+    for outcome in ["deployed", "notStarted", "rolledBack", "stopped"] {
+        let end = format!("Early start {outcome}");
+        assert!(coverage.ends.contains_key(&end), "no stack ends as `{end}`: {:?}", coverage.ends);
     }
 }
 

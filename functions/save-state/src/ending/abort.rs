@@ -14,6 +14,7 @@ use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::early::EarlyPlan;
 use cdkd_core::run::planning::unchanged::UnchangedStacks;
 use cdkd_core::run::steps::abort::{self, Keep, StackProgress, UnfinishedState, remove_empty_nested};
 use cdkd_core::run::steps::begin::Begun;
@@ -113,13 +114,15 @@ pub(crate) async fn end_stack(
         earlier
     } else {
         let left = UnfinishedState::of_error(&error);
-        let started = stack.documents.contains_key(PlanDocument::NAME);
+        let started = stack.documents.contains_key(PlanDocument::NAME) || EarlyPlan::count(&stack) > 0;
         close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
         let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
         let report = steps_to_report(documents, &key).await?;
         let mut warnings = plan.map(|plan| plan.warnings).unwrap_or_default();
         warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
-        let report = StackReport { warnings, error: Some(Cause::from(&error)), ..report };
+        // The error of a stack whose turn has not come only repeats that another one has failed.
+        let cause = (left != UnfinishedState::NotStarted).then(|| Cause::from(&error));
+        let report = StackReport { warnings, error: cause, ..report };
         let summary = StackSummary::new(&key, left.outcome());
         let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
         let stack = documents.write_of(&stack, &ended).await?;
@@ -168,7 +171,8 @@ async fn read_progress(
     let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
     let ended = ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.of(&key).cloned());
     let started = ended.is_some()
-        || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some();
+        || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some()
+        || ignore_if_changed(documents.has_started_early(&key).await)? == Some(true);
     let (summary, report) = ended.unzip();
     Ok((StackProgress { key, ended: summary, started }, report))
 }

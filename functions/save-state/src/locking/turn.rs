@@ -14,11 +14,11 @@ use crate::{all_of, each};
 
 #[derive(Deserialize)]
 pub(crate) struct WaitPayload {
-    run: Run,
-    stack: StackRef,
-    phase: Phase,
-    after: Vec<String>,
-    token: String,
+    pub run: Run,
+    pub stack: StackRef,
+    pub phase: Phase,
+    pub after: Vec<String>,
+    pub token: String,
 }
 
 #[derive(Deserialize)]
@@ -32,9 +32,9 @@ pub(crate) struct SignalPayload {
 /// Who waits for a stack.
 #[derive(Deserialize)]
 pub(crate) struct Turn {
-    phase: Phase,
+    pub phase: Phase,
     /// The ids of the stacks that wait for it, or will.
-    followers: Vec<String>,
+    pub followers: Vec<String>,
 }
 
 /// Stores the task token of a stack, and hands it back at once if there is nothing to wait for.

@@ -10,6 +10,7 @@
 //! either (requirement L17).
 
 pub mod buckets;
+mod early;
 mod entering;
 pub mod estate;
 pub mod journal;

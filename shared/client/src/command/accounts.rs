@@ -6,7 +6,7 @@ use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun};
 use cdkd_core::assembly::input::ALL_STACKS;
-use cdkd_core::input::execution::{Adoption, StartDeploy};
+use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::name::Account;
 use cdkd_core::plan::show::StackView;
 use cdkd_core::run::reports::result::view;
@@ -122,11 +122,13 @@ impl Installations {
     pub async fn deploy(
         &self,
         plans: &[AccountPlan],
-        input: &StartDeploy,
+        input: &DeployRequest,
         terminal: &Terminal,
     ) -> Result<Ended> {
         let start = |plan: &AccountPlan, _: &Results| {
-            let input = json!(StartDeploy { plan_id: Some(plan.id.clone()), ..input.clone() });
+            let mut input = input.clone();
+            input.start.plan_id = Some(plan.id.clone());
+            let input = json!(input);
             let account = plan.account.clone();
             let terminal = terminal.of_account(plan.account.as_str());
             async move {

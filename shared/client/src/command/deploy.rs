@@ -54,6 +54,9 @@ pub struct Deploy {
     /// Waits until all resources have stabilized, such as CloudFront distributions
     #[arg(long)]
     settled: bool,
+    /// Lets a new stack create nothing before the stacks that it uses are deployed
+    #[arg(long)]
+    no_early_creates: bool,
     /// How many stacks are deployed at the same time; 40 is the default, and a higher number counts as 40
     #[arg(long, visible_alias = "concurrency", value_name = "NUMBER", value_parser = crate::at_least_one)]
     stack_concurrency: Option<NonZero<u32>>,
@@ -148,6 +151,7 @@ impl Deploy {
         let of_environment = variable("CDK_REQUIRE_APPROVAL").map(|text| level(&text)).transpose();
         let of_environment = of_environment
             .map_err(|why| Error::of(Code::InvalidInput, format!("CDK_REQUIRE_APPROVAL: {why}")))?;
+        request.no_early_creates = self.no_early_creates;
         let options = &mut request.input.options;
         options.rollback = !self.no_rollback && (self.rollback || rollback != Some(false));
         options.wait = if self.settled { Wait::Settled } else { Wait::Usable };

@@ -150,6 +150,8 @@ pub fn by_name(values: &[(String, String)]) -> Map<String, Value> {
 pub struct Request {
     pub client: Client,
     pub input: StartDeploy,
+    /// See [`DeployRequest::no_early_creates`].
+    pub no_early_creates: bool,
     /// There is none if the input names a plan.
     pub app: Option<App>,
     /// What still has to be uploaded.
@@ -380,7 +382,15 @@ impl Request {
     /// Creates a request without an app, in the name of the caller.
     pub fn new(client: Client, mut input: StartDeploy) -> Self {
         show::person(&client.caller).clone_into(&mut input.started_by);
-        Self { client, input, app: None, upload: None, installations: None, runs: Vec::new() }
+        Self {
+            client,
+            input,
+            no_early_creates: false,
+            app: None,
+            upload: None,
+            installations: None,
+            runs: Vec::new(),
+        }
     }
 
     fn accounts(&self) -> Result<Option<Accounts>> {
@@ -419,7 +429,11 @@ impl Request {
             print::command(output, terminal, &format!("aws s3 cp {file} {address}"));
             self.input.assembly = Some(address);
         }
-        print::start(output, terminal, &self.client, Machine::Deploy, &json!(self.input));
+        print::start(output, terminal, &self.client, Machine::Deploy, &json!(self.whole_input()));
+    }
+
+    fn whole_input(&self) -> DeployRequest {
+        DeployRequest { no_early_creates: self.no_early_creates, ..self.input.clone().into() }
     }
 
     /// Uploads the app, unless that is done.
@@ -443,16 +457,17 @@ impl Request {
                 let message = "no account has a stack with resources to deploy";
                 return Err(Error::of(Code::StackNotFound, message));
             };
-            return Box::pin(installations.deploy(&plans, &self.input, terminal)).await;
+            return Box::pin(installations.deploy(&plans, &self.whole_input(), terminal)).await;
         }
         Box::pin(self.upload(terminal)).await?;
-        follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.input)).await?, terminal).await
+        follow(&self.client, &self.client.start(Machine::Deploy, &json!(self.whole_input())).await?, terminal)
+            .await
     }
 
     /// Deploys the stacks of one account, unless that would take one of them from the app that owns it.
     pub async fn deploy_keeping_owners(&mut self, terminal: &Terminal) -> Result<Ended> {
         Box::pin(self.upload(terminal)).await?;
-        let input = DeployRequest { keep_owners: true, ..self.input.clone().into() };
+        let input = DeployRequest { keep_owners: true, ..self.whole_input() };
         let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
         let mut ended = follow(&self.client, &execution, terminal).await?;
         // An earlier installation warns of the field, which the user has not written.

@@ -186,7 +186,7 @@ impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
-        let (DeployRequest { start: given, keep_owners, texts }, warnings) = read(input, form)?;
+        let (DeployRequest { start: given, keep_owners, texts, .. }, warnings) = read(input, form)?;
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;

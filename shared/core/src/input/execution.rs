@@ -108,6 +108,9 @@ pub struct DeployRequest {
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     #[serde(skip_serializing_if = "is_default")]
     pub keep_owners: bool,
+    /// Whether new stacks create nothing before their producers have ended. Only the state machine reads it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_early_creates: bool,
     /// For an adoption, the texts of the app's templates that have letters outside ASCII. CloudFormation does not return these.
     #[serde(skip_serializing_if = "is_default")]
     pub texts: Vec<String>,

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::adopt::Adoption;
 use super::engine::{Engine, RecordedResource, finish, put};
+use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
 use crate::error::{Code, Error, Result, TemplateLocation};
@@ -51,15 +52,42 @@ pub(super) struct Deploy<'d> {
     pub run: &'d str,
 }
 
-impl Deploy<'_> {
+impl<'d> Deploy<'d> {
+    pub fn new(
+        engine: &'d Engine<'d>,
+        tree: &'d StackTree<'d>,
+        plan: &'d Plan,
+        options: &DeployOptions<'d>,
+    ) -> Result<Self> {
+        let needs = tree.dependencies()?;
+        Ok(Self {
+            engine,
+            tree,
+            plan,
+            new_permissions: plan::with_new_permissions(&plan.applies, &needs, options.reads_from_run),
+            new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, options.reads_from_run),
+            stabilize_later: BTreeSet::new(),
+            needs,
+            adoption: options.adoption,
+            restoration: options.restoration,
+            run: options.execution.rsplit(':').next().unwrap_or_default(),
+        })
+    }
+
     /// Creates, updates or replaces one resource, so that it is as the template says.
     pub async fn apply(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
         let logical_id = step.logical_id.as_str();
+        let continues_create = step.operation == Operation::Create && engine.has_open_call(logical_id);
+        let has_begun_early = self.has_early_call(logical_id);
         // The error is kept for now. A denied replacement may be allowed below, and a failed undo may be only
         // a warning.
         let failed = match engine.recover_calls(logical_id, true).await {
             Ok(End::Later) => return Ok(StepEnd::Later),
+            Err(error) if has_begun_early && self.can_try_again(step, &error) => {
+                engine.note_early_failure(logical_id, &error);
+                None
+            }
             end => end.err(),
         };
         let (_, resource) = self.tree.resource(logical_id).ok_or_else(|| {
@@ -102,6 +130,9 @@ impl Deploy<'_> {
             .collect();
         let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Later) };
         let end = self.converge(step, &target, resource).await?;
+        if continues_create && end == StepEnd::Unchanged {
+            return Ok(StepEnd::Did(Work::Create));
+        }
         let states = step.before.as_ref().zip(engine.resource(logical_id));
         if step.may_replace
             && end != StepEnd::Did(Work::Replace)

@@ -212,6 +212,18 @@ impl Engine<'_> {
             };
             let mut replies = Vec::new();
             for effect in effects {
+                // Another invocation can take over a call that AWS has accepted, without sending it again.
+                if let Effect::Pause { millis, jitter } = effect
+                    && running.journal.open.iter().all(|open| open.request_token.is_some())
+                {
+                    self.interrupt.cut_short(self.pause(millis, jitter)).await;
+                    if self.interrupt.has_come() {
+                        self.open.borrow_mut().append(&mut running.journal.open);
+                        return Ok(End::Later);
+                    }
+                    replies.push(Reply::Done);
+                    continue;
+                }
                 let reply = self.carry_out(effect, &mut running).await.unwrap_or_else(Reply::Failed);
                 // The diagnosis is made at once, because the tasks of an ECS service are gone when the failed
                 // service is deleted.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::channel::mpsc::UnboundedSender;
 use futures::lock::{Mutex, OwnedMutexGuard};
 
+use super::early::Interrupt;
 use super::host::{Host, Reach};
 use super::step_log::StepLog;
 use crate::error::Result;
@@ -34,6 +35,7 @@ pub struct Engine<'h> {
     pub(super) host: &'h dyn Host,
     pub(super) settings: Settings,
     pub log: StepLog,
+    pub(super) interrupt: Interrupt,
     /// The calls without an outcome that no step follows at the moment.
     pub(super) open: RefCell<Vec<Open>>,
     pub(super) intents: Cell<u64>,
@@ -127,6 +129,7 @@ impl<'h> Engine<'h> {
             host,
             settings,
             log: StepLog::default(),
+            interrupt: Interrupt::new(),
             open: RefCell::new(found.open.clone()),
             intents: Cell::new(found.intents),
             in_use_until: Cell::new(0),
@@ -200,10 +203,10 @@ impl<'h> Engine<'h> {
             .unwrap_or_default()
     }
 
-    /// Whether the time budget is spent. Then no new step starts, and calls that still run are left to the
-    /// next invocation.
+    /// Whether the time budget is spent, or the work is interrupted. Then no new step starts, and calls that still run are left to
+    /// the next invocation.
     pub(super) fn is_late(&self) -> bool {
-        self.host.now() >= self.settings.budget.ends
+        self.host.now() >= self.settings.budget.ends || self.interrupt.has_come()
     }
 
     /// Waits, but not past the end of the time budget.

@@ -10,6 +10,7 @@ use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Entry;
 use crate::provider::{Intent, Provider, ProviderKind};
+use crate::references::exports::Published;
 use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
 use crate::template::macros::Confirmation;
@@ -75,6 +76,9 @@ pub trait Host {
 
     /// Withdraws the [exports](Step::exports) of a step. Fails while a stack outside of the run imports one.
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>>;
+
+    /// Shows values to the stacks of the run that [start early](crate::run::early).
+    fn offer(&self, values: Published) -> Pending<'_, Result<()>>;
 
     /// Reserves a physical resource for this stack. Returns `false` if another stack was first. `overwrites`
     /// says whether its create succeeds although the resource exists.

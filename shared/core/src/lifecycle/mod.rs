@@ -10,12 +10,13 @@ mod calls;
 mod companions;
 mod create;
 mod delete;
+mod early;
 mod engine;
 mod host;
 mod imports;
 mod moves;
+mod offers;
 mod phases;
-
 mod recover;
 mod remains;
 mod restore;

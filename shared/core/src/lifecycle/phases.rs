@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::adopt::Adoption;
 use super::apply::Deploy;
 use super::engine::Engine;
+use super::offers::Offers;
 use super::steps::StepEnd;
 use crate::error::{Error, Result};
 use crate::input::options::Wait;
@@ -18,6 +19,7 @@ use crate::resource_types::facts;
 use crate::run::planning::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
+use crate::safeguard::Safeguard;
 use crate::state::tree::{parts, unfinished_resources};
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{StackTree, exported_resources};
@@ -29,9 +31,15 @@ const DELETE_RETRY_TIMEOUT: i64 = 45 * 60 * 1000;
 /// How an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
 #[derive(Debug)]
 pub enum Worked {
-    More { deletes: usize },
-    Done { deletes: usize },
+    More {
+        deletes: usize,
+    },
+    Done {
+        deletes: usize,
+    },
     Failed(Error, UnfinishedState),
+    /// A step has failed, and the rollback has to wait until later stacks have undone their early creates.
+    AwaitsConsumers(Error),
 }
 
 impl Worked {
@@ -96,7 +104,7 @@ impl Engine<'_> {
             self.permissions_changed.set(self.host.now());
         }
         if let Some(cause) = options.cause_of_rollback() {
-            return self.roll_back(plan, options, Error::from_cause(cause)).await;
+            return self.undo_or_wait(plan, options, Error::from_cause(cause)).await;
         }
         // Nested stacks are put on record before anything is created in them.
         let nested = begin_nested(plan, &self.record());
@@ -117,19 +125,31 @@ impl Engine<'_> {
                 }
                 Ok(Worked::Failed(error, UnfinishedState::Failed))
             }
-            AfterFailure::RollBack => self.roll_back(plan, options, error).await,
+            AfterFailure::RollBack => self.undo_or_wait(plan, options, error).await,
         }
+    }
+
+    /// Rolls the stack back, unless later stacks may have built on it already.
+    async fn undo_or_wait(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
+        if plan.offers.is_none() || !Safeguard::UndoEarlyCreatesFirst.is_on() {
+            return self.roll_back(plan, options, error).await;
+        }
+        self.note_rollback(options, &error).await?;
+        Ok(Worked::AwaitsConsumers(error))
+    }
+
+    /// Stores the decision for a rollback, so that a later invocation goes on with it and does not apply the plan again.
+    async fn note_rollback(&self, options: &DeployOptions<'_>, error: &Error) -> Result<()> {
+        if options.cause_of_rollback().is_some() {
+            return Ok(());
+        }
+        self.append(vec![Entry::Undo { execution: options.execution.to_owned(), cause: error.cause() }]).await
     }
 
     /// Undoes what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
     pub async fn roll_back(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
         let goes_on = options.cause_of_rollback().is_some();
-        if !goes_on {
-            let execution = options.execution.to_owned();
-            // The journal gets the decision first, so that a later invocation goes on with the rollback and
-            // does not apply the plan again.
-            self.append(vec![Entry::Undo { execution, cause: error.cause() }]).await?;
-        }
+        self.note_rollback(options, &error).await?;
         match Box::pin(self.undo(plan, goes_on)).await {
             Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
             Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
@@ -161,24 +181,13 @@ impl Engine<'_> {
             };
             plan::stabilize_later(&plan.applies, &early_needs, &awaited)
         };
-        let needs = tree.dependencies()?;
-        let deploy = Deploy {
-            engine: self,
-            tree,
-            plan,
-            new_permissions: plan::with_new_permissions(&plan.applies, &needs, options.reads_from_run),
-            new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, options.reads_from_run),
-            stabilize_later,
-            needs,
-            adoption: options.adoption,
-            restoration: options.restoration,
-            run: options.execution.rsplit(':').next().unwrap_or_default(),
-        };
+        let deploy = Deploy { stabilize_later, ..Deploy::new(self, tree, plan, options)? };
         self.host.check_alarms().await?;
         if self.wait_for_imports(&plan.imports).await? == End::Later {
             return Ok(End::Later);
         }
         deploy.complete_snapshots().await?;
+        let offers = Offers::begin(&deploy).await?;
         let steps =
             plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
         let expansions = Expansion::kept_in(tree);
@@ -189,7 +198,9 @@ impl Engine<'_> {
             if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later {
                 return Ok(StepEnd::Later);
             }
-            deploy.apply(step).await
+            let end = deploy.apply(step).await?;
+            offers.after(step, end).await?;
+            Ok(end)
         };
         let end = self.run(OtherSteps::Stop, steps, apply).await?;
         // This checks that the outputs can be published, and reads attributes that only they use.

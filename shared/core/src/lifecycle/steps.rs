@@ -25,6 +25,8 @@ pub(super) enum StepEnd {
     /// It uses an attribute that AWS does not return yet, because the resource is still being created. It
     /// starts again after that.
     TooEarly,
+    /// It is an early create, and waits for the turn of its stack. So does all that needs it.
+    Postponed,
     /// There was nothing to do.
     Unchanged,
     Did(Work),
@@ -97,11 +99,13 @@ impl Engine<'_> {
             };
             let Some((id, outcome)) = ended else { break };
             let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)));
-            if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Later)) && self.log.has_warning(&id) {
+            if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Later | StepEnd::Postponed))
+                && self.log.has_warning(&id)
+            {
                 self.log.end(self, &id, Some(Work::Note));
             }
             match outcome {
-                Ok(StepEnd::Unchanged) => self.log.skip(&id),
+                Ok(StepEnd::Unchanged | StepEnd::Postponed) => self.log.skip(&id),
                 Ok(StepEnd::Did(operation)) => self.log.end(self, &id, Some(operation)),
                 Ok(StepEnd::TooEarly) => {
                     self.log.put_back(&id);

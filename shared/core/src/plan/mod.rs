@@ -37,7 +37,7 @@ mod tests;
 pub mod undone_creates;
 mod validation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use adopt::{adopt, adopt_existing, check_adoption, no_identifier};
 pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
@@ -247,6 +247,10 @@ pub struct Plan {
     pub follows_permissions: bool,
     /// Whether the deletes wait for the stacks that read from this one or depend on it (requirement G13).
     pub awaits_dependents: bool,
+    /// If later stacks start early, the outputs and exports that they want as soon as possible (requirement P37).
+    pub offers: Option<BTreeSet<String>>,
+    /// If the stack has started early, when its turn has come, in milliseconds since 1970.
+    pub early_until: Option<i64>,
     pub warnings: Vec<String>,
 }
 
@@ -275,6 +279,8 @@ impl Plan {
             undone_creates: BTreeMap::new(),
             follows_permissions: false,
             awaits_dependents: false,
+            offers: None,
+            early_until: None,
             warnings: Vec::new(),
         }
     }

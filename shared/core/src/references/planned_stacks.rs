@@ -38,6 +38,8 @@ enum Planned {
     Listing(OutputEntries),
     /// The stack is applied, and publishes this when the run has watched its alarms.
     Staged(Published),
+    /// The stack is being applied, and offers these values to early creates. All others are known later.
+    Pending(Published),
     /// The stack cannot be planned. What others read from it counts as known later, so that they do not fail too.
     Failed,
 }
@@ -78,6 +80,18 @@ impl PlannedStacks {
             dropped: BTreeSet::new(),
             origins: published.origins.clone(),
             plan: Planned::Staged(published),
+        });
+    }
+
+    /// Adds a stack that will export `names`, and has only some values so far.
+    pub fn add_pending(&mut self, key: RecordKey, names: BTreeSet<String>, offered: Published) {
+        let origins = offered.origins.clone();
+        self.stacks.push(Member {
+            key,
+            names,
+            dropped: BTreeSet::new(),
+            origins,
+            plan: Planned::Pending(offered),
         });
     }
 
@@ -171,6 +185,7 @@ impl PlannedStacks {
             Planned::NotYet => None,
             Planned::Failed => Some(Ahead::After(member.key.clone())),
             Planned::Staged(published) => staged(member, published, name),
+            Planned::Pending(offered) => Some(pending(member, offered, name)),
             Planned::Listing(listing) => {
                 listing.entries.get(name).filter(|entry| entry.export).map(|entry| ahead(member, name, entry))
             }
@@ -190,6 +205,7 @@ impl PlannedStacks {
         let (found, names): (_, Vec<&String>) = match &member.plan {
             Planned::NotYet => return Ok(None),
             Planned::Failed => return Ok(Some(Ahead::After(member.key.clone()))),
+            Planned::Pending(offered) => return Ok(Some(pending(member, offered, name))),
             Planned::Staged(published) => {
                 (staged(member, published, name), published.outputs.keys().collect())
             }
@@ -203,6 +219,10 @@ impl PlannedStacks {
             missing_output(source, name, " once this run has deployed it: it will have", names)
         })
     }
+}
+
+fn pending(member: &Member, offered: &Published, name: &str) -> Ahead {
+    staged(member, offered, name).unwrap_or_else(|| Ahead::After(member.key.clone()))
 }
 
 fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &str) -> Option<Ahead> {

@@ -36,6 +36,7 @@ mod messaging;
 mod monitoring;
 mod networking;
 mod parts;
+mod passive;
 mod rds;
 mod security;
 mod snapshots;
@@ -56,6 +57,7 @@ pub use grants::{granting_properties, open_settings};
 pub use iam::is_of_iam;
 pub use load_balancing::is_list_of_settings;
 pub use parts::is_deleted_with;
+pub use passive::{attached_roles, is_passive};
 pub use snapshots::{Snapshot, snapshot};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,

@@ -23,6 +23,7 @@
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
 pub mod documents;
+pub mod early;
 pub mod plan;
 pub mod planning;
 pub mod queue;

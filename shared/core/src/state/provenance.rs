@@ -72,6 +72,11 @@ impl Record {
         self.exposed.items().cloned().collect()
     }
 
+    /// Notes that other stacks may hold these resources from now on.
+    pub fn expose(&mut self, fingerprints: &BTreeSet<String>) {
+        self.set_exposed(&self.exposed() | fingerprints);
+    }
+
     pub(crate) fn set_exposed(&mut self, fingerprints: BTreeSet<String>) {
         self.exposed.set_items(fingerprints);
     }

@@ -102,6 +102,17 @@ impl Lookups {
         self.known.borrow().keys().any(|lookup| !matches!(lookup, Lookup::Zones(_)))
     }
 
+    /// Whether an SSM parameter was asked for that a stack could write. None writes those of AWS and of `cdk bootstrap`.
+    pub fn reads_writable_parameters(&self) -> bool {
+        let is_writable = |lookup: &Lookup| {
+            let (Lookup::Token(text) | Lookup::Parameter(text)) = lookup else { return false };
+            let name = text.trim_start_matches("{{resolve:ssm:");
+            !name.starts_with("/aws/service/") && !name.starts_with("/cdk-bootstrap/")
+        };
+        self.known.borrow().keys().any(is_writable)
+            || self.missing.as_ref().is_some_and(|missing| missing.borrow().iter().any(is_writable))
+    }
+
     /// Returns the open lookups and forgets them.
     pub fn take_asked(&self) -> BTreeSet<Lookup> {
         self.asked.take()

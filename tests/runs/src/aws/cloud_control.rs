@@ -48,9 +48,13 @@ impl Request {
     }
 }
 
-/// The requests that Cloud Control has accepted, by their client tokens.
 #[derive(Default)]
-pub struct Requests(BTreeMap<String, Request>);
+pub struct Requests {
+    /// The requests that Cloud Control has accepted, by their client tokens.
+    accepted: BTreeMap<String, Request>,
+    /// See [`crate::History::has_slow_resources`].
+    pub are_slow: bool,
+}
 
 pub fn answer(
     account: &Account,
@@ -59,7 +63,7 @@ pub fn answer(
     action: &str,
     input: &Value,
 ) -> Result<Value, Failure> {
-    let requests = &mut account.cloud_control.borrow_mut().0;
+    let Requests { accepted: requests, are_slow } = &mut *account.cloud_control.borrow_mut();
     let identifier = text(input, "Identifier");
     let type_name = text(input, "TypeName");
     let token = text(input, "ClientToken");
@@ -109,7 +113,14 @@ pub fn answer(
         ended["ErrorCode"] = json!(code);
         ended["StatusMessage"] = json!(message);
     }
-    let ends_at = runtime::now() + if account.lambda.tuning().has_short_slices { SLOW } else { 0 };
+    let duration = if *are_slow {
+        fastrand::i64(..2 * SLOW)
+    } else if account.lambda.tuning().has_short_slices {
+        SLOW
+    } else {
+        0
+    };
+    let ends_at = runtime::now() + duration;
     let response = json!({ "ProgressEvent": accepted });
     requests.insert(token.to_owned(), Request { accepted, ended, ends_at });
     Ok(response)

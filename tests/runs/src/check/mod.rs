@@ -3,6 +3,7 @@
 mod alarms;
 mod changes;
 mod deploys;
+mod early;
 mod held;
 mod leaving;
 mod owners;
@@ -126,6 +127,8 @@ struct Known {
 
 #[derive(Default)]
 pub struct Checker {
+    /// How the stacks have ended that have started early.
+    pub early_outcomes: Vec<String>,
     /// The account after the last run.
     pub view: View,
     /// All stacks that were ever synthesized, by the number in their output.
@@ -300,6 +303,7 @@ impl Checker {
         };
         scene.check_secrets(account)?;
         scene.check_held(account)?;
+        let early_outcomes = scene.check_early_creates()?;
         scene.check_changes()?;
         scene.check_reads()?;
         scene.check_leaving()?;
@@ -314,6 +318,7 @@ impl Checker {
         self.deploys = scene.deploys_after();
         self.known = known.into();
         self.note_imported(runs, &after);
+        self.early_outcomes.extend(early_outcomes);
         self.view = after;
         self.narrow_owners();
         Ok(reason)

@@ -1,5 +1,6 @@
 //! Generates the history of a seed.
 
+pub mod first;
 mod links;
 pub mod moves;
 
@@ -94,6 +95,7 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     for step in &mut steps {
         if let Action::Deploy(deploy) = &mut step.action {
             deploy.is_named = generator.has(Feature::Leaving, 95);
+            deploy.no_early_creates = seed % 8 == 5;
             deploy.expires = generator.has(Feature::Leaving, 60);
         }
     }
@@ -287,6 +289,23 @@ impl Generator {
         }
     }
 
+    /// Gives a stack its first resources, links and settings.
+    fn declare(&mut self, stack: StackName) {
+        for _ in 0..self.random.u8(1..4) {
+            self.add(stack);
+        }
+        for _ in 0..self.random.u8(1..3) {
+            self.export(stack, None);
+        }
+        self.link(stack);
+        if let Some(setting) = self.setting() {
+            self.edits.push(Edit::Set(stack, setting));
+        }
+        if self.has(Feature::Macros, 30) {
+            self.edits.push(Edit::Set(stack, Setting::Macro(true)));
+        }
+    }
+
     fn beginning(&mut self) -> Vec<Step> {
         let mut stacks = STACKS.to_vec();
         for spare in ['B', 'C', 'E'] {
@@ -295,19 +314,7 @@ impl Generator {
             }
         }
         for stack in stacks {
-            for _ in 0..self.random.u8(1..4) {
-                self.add(stack);
-            }
-            for _ in 0..self.random.u8(1..3) {
-                self.export(stack, None);
-            }
-            self.link(stack);
-            if let Some(setting) = self.setting() {
-                self.edits.push(Edit::Set(stack, setting));
-            }
-            if self.has(Feature::Macros, 30) {
-                self.edits.push(Edit::Set(stack, Setting::Macro(true)));
-            }
+            self.declare(stack);
         }
         let mut steps = Vec::new();
         if self.has(Feature::Adopt, 50) {
@@ -513,6 +520,7 @@ impl Generator {
             expires: self.has(Feature::Leaving, 30),
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
             is_alarm_early: false,
+            no_early_creates: false,
         };
         deploy.is_alarm_early = deploy.alarm == Some(true) && self.chance(40);
         deploy

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 const ROLE: &str = "arn:aws:iam::123456789012:role/stub";
 
 /// The states with which stacks take turns. A route leaves them out, and [`Run::turns`] shows what they did.
-const TURNS: &str = "Does it have to wait?, Wait for its turn, Are its producers applied?, Are its consumers gone?, \
+const TURNS: &str = "Does it have to wait?, Has it started early?, May a rollback wait for it?, \
+    Wait for its turn, Are its producers applied?, Are its consumers gone?, \
     Does any stack wait for it?, Signal followers, Stack ended, Wait for consumers, Are its consumers cleaned up?, \
     Does any clean-up wait for it?, Signal producers, Clean-up ended";
 

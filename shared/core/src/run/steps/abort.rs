@@ -19,6 +19,8 @@ use crate::state::{Change, Deploy, Record, tree};
 pub enum UnfinishedState {
     /// The stack is as it was before the run.
     RolledBack,
+    /// The turn of the stack has not come, and what it has created early is deleted.
+    NotStarted,
     /// The stack is deployed. What was to be deleted stays on record for the next run.
     DeletesPending,
     /// The stack failed, and some of its changes may have been made.
@@ -33,6 +35,7 @@ impl UnfinishedState {
         match outcome {
             _ if error.code() == Code::LockLostError => Self::Failed,
             Some("rolledBack") => Self::RolledBack,
+            Some("notStarted") => Self::NotStarted,
             Some("deletesPending") => Self::DeletesPending,
             _ => Self::Failed,
         }
@@ -46,6 +49,7 @@ impl UnfinishedState {
     pub fn outcome(self) -> Outcome {
         match self {
             Self::RolledBack => Outcome::RolledBack,
+            Self::NotStarted => Outcome::NotStarted,
             Self::DeletesPending => Outcome::DeletesPending,
             Self::Failed => Outcome::Failed,
         }
@@ -68,6 +72,9 @@ impl Keep {
     /// does not count as a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
         let left = UnfinishedState::of_error(error);
+        if left == UnfinishedState::NotStarted {
+            return Self::Attempt(UnfinishedState::RolledBack);
+        }
         let is_refused =
             matches!(error.kind(), Kind::Input | Kind::Refused) && left == UnfinishedState::Failed;
         if is_refused && !started { Self::Truth } else { Self::Attempt(left) }

@@ -1,6 +1,6 @@
 //! `prepare` refuses what consumers outside of the run forbid, before any resource is touched.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +9,7 @@ use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::DroppedExports;
 use crate::references::exports::{Difference, Why};
 use crate::references::scan::{Consumer, Scan};
+use crate::run::early::EarlyStart;
 use crate::run::plan::{Bound, Deployment, ReviewedPermissions};
 use crate::run::planning::moves::Move;
 use crate::run::queue::order;
@@ -71,6 +72,12 @@ pub struct PreparedStack {
     /// See [`crate::plan::Plan::awaits_dependents`].
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
+    /// What the stack may create before its turn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub early: Option<EarlyStart>,
+    /// See [`crate::plan::Plan::offers`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offers: Option<BTreeSet<String>>,
     /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,

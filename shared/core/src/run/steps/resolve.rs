@@ -75,6 +75,10 @@ pub struct PlanDocument {
     pub follows_permissions: bool,
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offers: Option<BTreeSet<String>>,
+    #[serde(default, rename = "earlyUntil", skip_serializing_if = "Option::is_none")]
+    pub early_until: Option<i64>,
     /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
     #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_paths: BTreeMap<String, String>,
@@ -126,6 +130,8 @@ impl PlanDocument {
             retired: plan.retired,
             follows_permissions: plan.follows_permissions,
             awaits_dependents: plan.awaits_dependents,
+            offers: plan.offers,
+            early_until: plan.early_until,
             deleted_paths: BTreeMap::new(),
             counts,
             warnings: plan.warnings,
@@ -165,6 +171,8 @@ impl PlanDocument {
             retired: self.retired,
             follows_permissions: self.follows_permissions,
             awaits_dependents: self.awaits_dependents,
+            offers: self.offers,
+            early_until: self.early_until,
             warnings: self.warnings,
         }
     }
@@ -329,6 +337,14 @@ impl UnplannedStack {
         &self.stack.inputs.key
     }
 
+    /// Lets the plan begin from a stack that is not on record. What this run has [created early](crate::run::early) then has a
+    /// step, so it is counted and rolled back like the rest.
+    pub fn plan_as_new(&mut self) {
+        self.record = Record::new(self.key());
+        self.nested.clear();
+        self.on_record = false;
+    }
+
     pub const fn reason(&self) -> StackReason {
         self.stack.inputs.config.reason
     }
@@ -424,7 +440,6 @@ impl UnplannedStack {
     /// Returns the errors of [`StackTree::outputs`].
     pub fn names(&self) -> Result<Vec<ExportNames>> {
         let tree = self.tree()?;
-        let known = ValueSources { resources: &Unknown, imports: &Unknown };
         let of = |path: &str, names: Vec<String>| ExportNames {
             key: key_of(self.key(), path),
             before: self.before(path),
@@ -432,7 +447,7 @@ impl UnplannedStack {
         };
         let mut all = Vec::new();
         for (path, _) in tree.stacks() {
-            let listing = exports::listing(&tree.outputs(path, known)?);
+            let listing = outputs_without_values(&tree, path)?;
             all.push(of(path, listing.export_names().map(str::to_owned).collect()));
         }
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
@@ -722,6 +737,7 @@ impl Planned {
         self.plan.held = prepared.held;
         self.plan.follows_permissions = prepared.follows_permissions;
         self.plan.awaits_dependents = prepared.awaits_dependents;
+        self.plan.offers = prepared.offers;
         self.plan.warnings.extend(prepared.warnings);
     }
 
@@ -737,6 +753,11 @@ impl Planned {
         });
         PlanDocument::new(execution, self.plan.clone(), Some(outputs.collect()))
     }
+}
+
+/// Returns the keys that the stack at a path will publish. Their values are mostly unknown.
+pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &str) -> Result<OutputEntries> {
+    Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
 }
 
 /// The values before anything is looked up: no resource and no other stack is known.

@@ -1,0 +1,185 @@
+//! Carries out a round of [early creates](cdkd_core::run::early) while it watches the producers, and undoes such creates.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use cdkd_aws::store::stack::Session;
+use cdkd_aws::{Invocation, settings, system};
+use cdkd_core::lifecycle::{Engine, Worked};
+use cdkd_core::name::RecordKey;
+use cdkd_core::protocol::call::End;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::early::{EarlyPlan, NextStep, Producers};
+use cdkd_core::run::planning::stack::PlannedStack;
+use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::{Code, Error, Result};
+use futures::future::{self, Either};
+
+use crate::host::AwsHost;
+use crate::{Job, Response, Status, in_session, margin_of, note_stack_id, options_of, undo};
+
+/// The shortest and the longest pause between two reads of the producers, in milliseconds. Between them, it is a fiftieth of the wait
+/// so far.
+const SHORTEST_PAUSE: u64 = 200;
+const LONGEST_PAUSE: u64 = 2000;
+
+pub(crate) struct Round<'r> {
+    invocation: &'r Invocation,
+    run: &'r Run,
+    plan: EarlyPlan,
+    producers: RefCell<Producers>,
+    next: Cell<Option<NextStep>>,
+}
+
+/// Creates what is ready, and returns when more is, when the turn has come, or when the time is over.
+pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackRef) -> Result<Response> {
+    let documents = invocation.runs.documents(run);
+    let margin = margin_of(invocation);
+    let (config, plan) = futures::try_join!(documents.read::<RunConfig>(), documents.early_plan(&stack))?;
+    let round = Round { invocation, run, plan, producers: RefCell::default(), next: Cell::new(None) };
+    let mut is_done = true;
+    if !round.plan.ready.is_empty() {
+        // Any earlier stack that has failed before this one has started does not wait with its rollback.
+        round.read(&config.before(&stack.key()).into_iter().collect()).await?;
+        if round.next.get() != Some(NextStep::Turn) {
+            let worked;
+            (worked, stack) =
+                Box::pin(in_session(invocation, run, &stack, &Job::CreateEarly(&round))).await?;
+            is_done = matches!(worked, Worked::Done { .. });
+        }
+    }
+    if is_done && round.plan.is_last() {
+        round.next.set(Some(NextStep::Turn));
+    }
+    if is_done && round.next.get().is_none() {
+        let _in_time = system::timeout(invocation.left(margin), round.watch()).await;
+    }
+    let status = match round.next.get() {
+        Some(NextStep::Turn) => Status::Done,
+        Some(NextStep::Round) => Status::Outdated,
+        None => Status::More,
+    };
+    Ok(Response::new(status, stack))
+}
+
+impl Round<'_> {
+    async fn read(&self, keys: &BTreeSet<RecordKey>) -> Result<()> {
+        let mut producers = self.producers.borrow().clone();
+        self.invocation
+            .runs
+            .documents(self.run)
+            .update_producers(&mut producers, keys, &self.plan.start)
+            .await?;
+        self.next.set(self.plan.next_step(&producers));
+        self.producers.replace(producers);
+        Ok(())
+    }
+
+    /// Reads the producers until the round is over.
+    async fn watch(&self) {
+        let keys = self.plan.start.watched();
+        let since = settings::now();
+        loop {
+            let waited = settings::now().abs_diff(since);
+            system::sleep(Duration::from_millis((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE))).await;
+            if let Err(error) = self.read(&keys).await {
+                tracing::warn!(error = error.message(), "the stack waits for its turn");
+                self.next.set(Some(NextStep::Turn));
+            }
+            if self.next.get().is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Makes the calls of the round, and interrupts them when it is over.
+    pub async fn work(&self, engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) -> Result<Worked> {
+        let session = host.exports.session;
+        let inputs = self.invocation.runs.documents(self.run).inputs(config, &session.key).await?;
+        let stack_id = note_stack_id(host).await;
+        let plan = steps_of(&self.plan)?.into_plan();
+        let planned = PlannedStack::new(plan, inputs, &self.invocation.settings.account, &stack_id)?;
+        let tree = planned.tree()?;
+        let options = options_of(session, config)?;
+        let creating = Box::pin(engine.create_early(&tree, &planned.plan, &self.plan.ready, &options));
+        let end = match future::select(creating, pin!(self.watch())).await {
+            Either::Left((end, _)) => end?,
+            Either::Right(((), creating)) => {
+                engine.interrupt();
+                creating.await?
+            }
+        };
+        Ok(if end == End::Done { Worked::Done { deletes: 0 } } else { Worked::More { deletes: 0 } })
+    }
+}
+
+fn steps_of(round: &EarlyPlan) -> Result<PlanDocument> {
+    round.plan.clone().ok_or_else(|| Error::new(Code::InternalError, "the early creates have no plan"))
+}
+
+/// A rollback that has waited for the early creates of later stacks.
+pub(crate) struct Rollback {
+    error: Error,
+    /// How the stack ends if nothing is left of it.
+    outcome: UnfinishedState,
+    /// Whether a later stack could not be undone.
+    is_needed: bool,
+}
+
+impl Rollback {
+    /// `error` is that of the stack itself. There is none if its turn has not come.
+    pub fn new(stack: &StackRef, error: Option<Error>, is_needed: bool) -> Self {
+        let outcome = match error {
+            None => UnfinishedState::NotStarted,
+            Some(_) if stack.documents.contains_key(PlanDocument::NAME) => UnfinishedState::RolledBack,
+            Some(_) => UnfinishedState::Failed,
+        };
+        let error = error.unwrap_or_else(|| {
+            let message =
+                format!("{} has created resources early, and a stack before it has failed", stack.key());
+            Error::new(Code::ProvisioningFailed, message).hint("deploy again, or destroy the stack")
+        });
+        Self { error, outcome, is_needed }
+    }
+
+    /// Returns the end of a stack that has nothing to undo. It needs no role, which its producer may have failed to create.
+    pub fn without_calls(&self, session: &Session, is_empty: bool) -> Option<Worked> {
+        let is_untouched = is_empty && session.found.open.is_empty() && !self.has_had_turn();
+        is_untouched.then(|| Worked::Failed(self.error.clone(), self.outcome))
+    }
+
+    fn has_had_turn(&self) -> bool {
+        self.outcome == UnfinishedState::RolledBack
+    }
+
+    pub async fn work(
+        &self,
+        engine: &Engine<'_>,
+        host: &AwsHost<'_>,
+        config: &RunConfig,
+        stack: &StackRef,
+    ) -> Result<Worked> {
+        let session = host.exports.session;
+        let error = self.error.clone();
+        if self.is_needed {
+            let message =
+                "a later stack could not undo its early creates, which may use the resources of this one";
+            let reason = Error::new(Code::StackHasActiveImportsError, message)
+                .hint("deploy again, or destroy both stacks");
+            return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
+        }
+        if self.has_had_turn() {
+            return Box::pin(undo(engine, host, config, stack, error)).await;
+        }
+        let round = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
+        let plan = steps_of(&round)?.into_plan();
+        Ok(match Box::pin(engine.roll_back(&plan, &options_of(session, config)?, error)).await? {
+            Worked::Failed(error, UnfinishedState::RolledBack) => Worked::Failed(error, self.outcome),
+            worked => worked,
+        })
+    }
+}

@@ -1,0 +1,54 @@
+//! Reads how far the producers of a stack are that [starts early](cdkd_core::run::early).
+
+use std::collections::BTreeSet;
+
+use cdkd_core::Result;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::StackRef;
+use cdkd_core::run::early::{EarlyPlan, EarlyStart, EarlyValues, ProducerStatus, Producers};
+use cdkd_core::run::queue::turn::{Phase, Signal};
+
+use super::run::RunDocuments;
+use crate::tasks::{UNLIMITED, try_concurrently};
+
+impl RunDocuments<'_> {
+    /// Reads the statuses of these stacks, unless they are known to have succeeded.
+    pub fn update_producers<'f>(
+        &'f self,
+        producers: &'f mut Producers,
+        keys: &'f BTreeSet<RecordKey>,
+        start: &'f EarlyStart,
+    ) -> Pending<'f, Result<()>> {
+        Box::pin(async move {
+            let keys: Vec<_> = keys.iter().filter(|key| !producers.has_succeeded(key)).collect();
+            let reads = keys.iter().map(|key| self.producer_status(key, start.needs_values_of(key)));
+            let statuses = try_concurrently(UNLIMITED, reads).await?;
+            producers.0.extend(keys.into_iter().cloned().zip(statuses));
+            Ok(())
+        })
+    }
+
+    async fn producer_status(&self, key: &RecordKey, needs_values: bool) -> Result<ProducerStatus> {
+        let name = Phase::Deploy.name::<Signal>();
+        let values = async { if needs_values { self.own_of::<EarlyValues>(key).await } else { Ok(None) } };
+        let (signal, offered) = futures::try_join!(self.own_named::<Signal>(key, &name), values)?;
+        Ok(match signal {
+            Some(signal) if signal.succeeded => ProducerStatus::Succeeded,
+            Some(_) => ProducerStatus::Failed,
+            None => {
+                ProducerStatus::Pending(Box::new(offered.map(|offered| offered.values).unwrap_or_default()))
+            }
+        })
+    }
+
+    /// Reads the plan of the last round that a stack has had.
+    pub async fn early_plan(&self, stack: &StackRef) -> Result<EarlyPlan> {
+        self.read_named(stack, &EarlyPlan::name(EarlyPlan::count(stack).saturating_sub(1))).await
+    }
+
+    /// Whether a stack has begun its first round.
+    pub async fn has_started_early(&self, key: &RecordKey) -> Result<bool> {
+        Ok(self.own_named::<EarlyPlan>(key, &EarlyPlan::name(0)).await?.is_some())
+    }
+}

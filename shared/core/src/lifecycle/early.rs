@@ -1,0 +1,123 @@
+//! Creates resources of a new stack [before its turn](crate::run::early).
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::pin::pin;
+
+use futures::FutureExt as _;
+use futures::channel::oneshot;
+use futures::future::{self, Shared};
+
+use super::apply::Deploy;
+use super::engine::{Engine, finish};
+use super::offers::Offers;
+use super::phases::DeployOptions;
+use super::steps::StepEnd;
+use crate::error::{Code, Error, Result};
+use crate::plan::{self, Plan, Step};
+use crate::protocol::call::End;
+use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::template::StackTree;
+
+/// Ends the work of an invocation before its time is over.
+pub(super) struct Interrupt {
+    /// Dropping it wakes all who wait.
+    sender: RefCell<Option<oneshot::Sender<()>>>,
+    receiver: Shared<oneshot::Receiver<()>>,
+}
+
+impl Interrupt {
+    pub fn new() -> Self {
+        let (sender, receiver) = oneshot::channel();
+        Self { sender: RefCell::new(Some(sender)), receiver: receiver.shared() }
+    }
+
+    pub fn has_come(&self) -> bool {
+        self.sender.borrow().is_none()
+    }
+
+    /// Waits for the end of a pause or for the interrupt, whichever comes first.
+    pub async fn cut_short(&self, pause: impl Future<Output = ()>) {
+        future::select(self.receiver.clone(), pin!(pause)).await;
+    }
+}
+
+impl Engine<'_> {
+    /// Lets no further step start, and leaves the calls that AWS has accepted to the next invocation.
+    pub fn interrupt(&self) {
+        self.interrupt.sender.take();
+    }
+
+    /// Creates the resources that are `ready`. One that fails is left to the turn of the stack, and the others go on.
+    pub async fn create_early(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        ready: &BTreeSet<String>,
+        options: &DeployOptions<'_>,
+    ) -> Result<End> {
+        let steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
+        self.log.plan(steps().map(|step| (step.id.clone(), step)));
+        let deploy = Deploy::new(self, tree, plan, options)?;
+        finish!(self.wait_for_imports(&plan.imports).await?);
+        let offers = Offers::begin(&deploy).await?;
+        let create = async |id: &str| {
+            let step = plan.step(id)?;
+            if !deploy.has_final_values(step).await {
+                return Ok(StepEnd::Postponed);
+            }
+            match deploy.apply(step).await {
+                Ok(end) => offers.after(step, end).await.map(|()| end),
+                Err(error) if is_raised(&error) => Err(error),
+                Err(error) => {
+                    self.note_early_failure(id, &error);
+                    Ok(StepEnd::Postponed)
+                }
+            }
+        };
+        // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
+        let schedule = steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
+        let end = self.run(OtherSteps::GoOn, schedule, create).await?;
+        Ok(if self.is_late() { end } else { End::Done })
+    }
+
+    pub(super) fn note_early_failure(&self, logical_id: &str, error: &Error) {
+        let warning =
+            format!("an early create is tried again after the stacks before it: {}", error.message());
+        self.log.warn(logical_id, warning);
+    }
+}
+
+impl Deploy<'_> {
+    /// Whether no producer can change what a resource is given. One could write any parameter, and any secret of another stack.
+    async fn has_final_values(&self, step: &Step) -> bool {
+        let Ok(properties) = self.evaluate(|known| self.tree.properties(&step.logical_id, known)).await
+        else {
+            return false;
+        };
+        let dependencies: Vec<_> = step.needs.iter().filter_map(|id| self.engine.resource(id)).collect();
+        let is_own = |token: &str| {
+            let id = token.trim_start_matches("{{resolve:secretsmanager:");
+            id.starts_with("arn:") && dependencies.iter().any(|state| id.starts_with(state.physical_id()))
+        };
+        properties.unknown().is_none()
+            && properties.secrets().iter().all(|secret| is_own(&secret.token))
+            && !self.tree.lookups().reads_writable_parameters()
+    }
+
+    /// Whether a call is open that was made before the turn of the stack.
+    pub(super) fn has_early_call(&self, logical_id: &str) -> bool {
+        let Some(turn) = self.plan.early_until else { return false };
+        let open = self.engine.open.borrow();
+        open.iter().any(|open| open.intent.logical_id == logical_id && open.intent.at < turn)
+    }
+
+    /// Whether a create has certainly failed, and no other step can have used its resource meanwhile.
+    pub(super) fn can_try_again(&self, step: &Step, error: &Error) -> bool {
+        let is_user = |other: &Step| {
+            other.needs.contains(&step.id) && plan::can_use_early(&other.type_name, &step.type_name)
+        };
+        let may_be_used = self.engine.resource(&step.id).is_some() && self.plan.applies.iter().any(is_user);
+        error.code() == Code::ProvisioningFailed && !self.engine.has_open_call(&step.id) && !may_be_used
+    }
+}

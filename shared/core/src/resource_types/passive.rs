@@ -1,0 +1,147 @@
+//! The types that run no code and do nothing by themselves, so that a new stack may [create them early](crate::run::early).
+
+use serde_json::Value;
+
+const DATABASE: &[&str] = &[
+    "DeletionProtection",
+    "DBClusterSnapshotIdentifier",
+    "DBSnapshotIdentifier",
+    "Domain",
+    "DomainFqdn",
+    "GlobalClusterIdentifier",
+    "ReplicationSourceIdentifier",
+    "SnapshotIdentifier",
+    "SourceDBClusterIdentifier",
+    "SourceDBInstanceAutomatedBackupsArn",
+    "SourceDBInstanceIdentifier",
+    "SourceDbClusterResourceId",
+    "SourceDbiResourceId",
+];
+const CACHE: &[&str] = &[
+    "GlobalReplicationGroupId",
+    "NotificationTopicArn",
+    "PrimaryClusterId",
+    "SnapshotArns",
+    "SnapshotArnsToRestore",
+    "SnapshotName",
+];
+const TABLE: &[&str] = &["DeletionProtectionEnabled", "GlobalTableSourceArn", "ImportSourceSpecification"];
+const POLICY: &[&str] = &["Groups", "Users"];
+
+/// Each type has the settings, at any depth, with which it is not passive. They make a resource copy data that a producer may still
+/// write, reach out to others, or refuse its delete.
+///
+/// SSM parameters and DNS records are missing because they show values to others, and KMS keys because their delete takes a week.
+const PASSIVE: &[(&str, &[&str])] = &[
+    ("AWS::DocDB::DBCluster", DATABASE),
+    ("AWS::DocDB::DBClusterParameterGroup", &[]),
+    ("AWS::DocDB::DBInstance", &[]),
+    ("AWS::DocDB::DBSubnetGroup", &[]),
+    ("AWS::DynamoDB::GlobalTable", TABLE),
+    ("AWS::DynamoDB::Table", TABLE),
+    ("AWS::EC2::SecurityGroup", &[]),
+    ("AWS::ECR::Repository", &[]),
+    ("AWS::ECS::Cluster", &["ServiceConnectDefaults"]),
+    ("AWS::EFS::AccessPoint", &[]),
+    ("AWS::EFS::FileSystem", &["ReplicationConfiguration"]),
+    ("AWS::EFS::MountTarget", &[]),
+    ("AWS::ElastiCache::CacheCluster", CACHE),
+    ("AWS::ElastiCache::ParameterGroup", &[]),
+    ("AWS::ElastiCache::ReplicationGroup", CACHE),
+    ("AWS::ElastiCache::ServerlessCache", CACHE),
+    ("AWS::ElastiCache::SubnetGroup", &[]),
+    (
+        "AWS::ElasticLoadBalancingV2::LoadBalancer",
+        &["access_logs.s3.enabled", "connection_logs.s3.enabled", "deletion_protection.enabled"],
+    ),
+    ("AWS::ElasticLoadBalancingV2::TargetGroup", &["Targets"]),
+    ("AWS::IAM::Group", &[]),
+    ("AWS::IAM::InstanceProfile", &[]),
+    ("AWS::IAM::ManagedPolicy", POLICY),
+    ("AWS::IAM::Policy", POLICY),
+    ("AWS::IAM::Role", &[]),
+    ("AWS::Kinesis::Stream", &[]),
+    ("AWS::Logs::LogGroup", &["DeletionProtectionEnabled"]),
+    ("AWS::OpenSearchService::Domain", &["CognitoOptions"]),
+    ("AWS::RDS::DBCluster", DATABASE),
+    ("AWS::RDS::DBClusterParameterGroup", &[]),
+    ("AWS::RDS::DBInstance", DATABASE),
+    ("AWS::RDS::DBParameterGroup", &[]),
+    ("AWS::RDS::DBSubnetGroup", &[]),
+    ("AWS::RDS::OptionGroup", &[]),
+    ("AWS::S3::Bucket", &["LoggingConfiguration", "NotificationConfiguration", "ReplicationConfiguration"]),
+    ("AWS::SNS::Topic", &["ArchivePolicy", "Subscription"]),
+    ("AWS::SQS::Queue", &[]),
+    ("AWS::SecretsManager::Secret", &["ReplicaRegions"]),
+];
+
+/// Whether a resource does nothing until others use it, and can be deleted again. A setting that is not known yet counts as on.
+pub fn is_passive(type_name: &str, properties: &Value) -> bool {
+    let listed = PASSIVE.iter().find(|(listed, _)| *listed == type_name);
+    listed.is_some_and(|(_, settings)| !has_any(properties, settings))
+}
+
+/// Returns the roles to which a policy or an instance profile attaches itself, as the template writes them.
+pub fn attached_roles(properties: &Value) -> &[Value] {
+    match &properties["Roles"] {
+        Value::Null => &[],
+        Value::Array(roles) => roles,
+        expression => std::slice::from_ref(expression),
+    }
+}
+
+fn has_any(value: &Value, settings: &[&str]) -> bool {
+    let is_set = |name: &str, value: &Value| settings.contains(&name) && is_on(value);
+    match value {
+        Value::Array(items) => items.iter().any(|item| has_any(item, settings)),
+        Value::Object(fields) => {
+            // Load balancers have their settings in a list of pairs.
+            value["Key"].as_str().is_some_and(|key| is_set(key, &value["Value"]))
+                || fields.iter().any(|(name, field)| is_set(name, field) || has_any(field, settings))
+        }
+        _ => false,
+    }
+}
+
+fn is_on(setting: &Value) -> bool {
+    *setting != false && *setting != "false" && setting.as_array().is_none_or(|items| !items.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn all_passive_types_exist() {
+        for (type_name, _) in PASSIVE {
+            assert!(crate::schema::is_listed(type_name), "{type_name}");
+        }
+    }
+
+    #[test]
+    fn a_resource_is_not_passive_if_it_acts_copies_or_cannot_be_deleted() {
+        let balancer = "AWS::ElasticLoadBalancingV2::LoadBalancer";
+        let protection = |value| json!({ "LoadBalancerAttributes": [{ "Key": "deletion_protection.enabled", "Value": value }] });
+        let table = [
+            ("AWS::SQS::Queue", Value::Null, true),
+            ("AWS::Lambda::Function", json!({}), false),
+            ("AWS::SSM::Parameter", json!({}), false),
+            ("AWS::RDS::DBInstance", json!({ "DeletionProtection": false }), true),
+            ("AWS::RDS::DBInstance", json!({ "DeletionProtection": "(known later)" }), false),
+            ("AWS::RDS::DBInstance", json!({ "SourceDBInstanceIdentifier": "main" }), false),
+            (
+                "AWS::DynamoDB::GlobalTable",
+                json!({ "Replicas": [{ "DeletionProtectionEnabled": true }] }),
+                false,
+            ),
+            ("AWS::SNS::Topic", json!({ "Subscription": [] }), true),
+            (balancer, protection("false"), true),
+            (balancer, protection("true"), false),
+        ];
+        for (type_name, properties, expected) in table {
+            assert_eq!(is_passive(type_name, &properties), expected, "{type_name} {properties}");
+        }
+    }
+}

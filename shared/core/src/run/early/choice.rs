@@ -1,0 +1,178 @@
+//! Chooses the resources of a run that are created early.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{EarlyStart, OutputKey};
+use crate::error::{Result, TemplateLocation};
+use crate::name::RecordKey;
+use crate::plan::{Operation, Step};
+use crate::references::export_state::lock_of;
+use crate::resource_types::{attached_roles, is_passive};
+use crate::run::plan::{Action, Deployment, RunPlan};
+use crate::run::queue::order::id;
+use crate::run::steps::prepare::PreparedStack;
+use crate::template::macros::Expansion;
+use crate::template::{DeletionPolicy, Reads, Template};
+
+/// The stacks with changes that come before a stack.
+#[derive(Default)]
+struct Upstream {
+    all: BTreeSet<RecordKey>,
+    /// Those that have to end before it or any later stack begins.
+    barriers: BTreeSet<RecordKey>,
+}
+
+/// Notes which stacks start early, and which values the stacks before them have to offer. `prepared` says which are unchanged.
+///
+/// # Errors
+/// Returns the errors of the templates.
+pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>) -> Result<()> {
+    // Alarms undo stacks in an order of their own, and a stack that gets resources from another is not new.
+    if plan.config.action() != Action::Deploy || plan.watches_alarms() || !plan.moves.decided.is_empty() {
+        return Ok(());
+    }
+    let mut changing: BTreeMap<String, &Deployment> =
+        plan.deployments().map(|deployment| (id(deployment.stack.key()), deployment)).collect();
+    changing.retain(|id, _| prepared.get(id).is_none_or(|stack| !stack.unchanged));
+    let mut upstreams: BTreeMap<String, Upstream> = BTreeMap::new();
+    for stack in plan.config.levels.iter().flatten() {
+        let own_id = id(&stack.key());
+        let mut upstream = Upstream::default();
+        for inherited in stack.needs.iter().filter_map(|need| upstreams.get(need)) {
+            upstream.all.extend(inherited.all.iter().cloned());
+            upstream.barriers.extend(inherited.barriers.iter().cloned());
+        }
+        let producers = stack.needs.iter().filter_map(|need| changing.get(need));
+        let needs: BTreeSet<RecordKey> = producers.map(|producer| producer.stack.key().clone()).collect();
+        upstream.all.extend(needs.iter().cloned());
+
+        if let Some(deployment) = changing.get(&own_id).filter(|deployment| is_new(deployment)) {
+            upstream.barriers.extend(unreferenced(deployment, &needs, &upstream.all));
+            if let Some(start) = early_start(deployment, needs, &upstream)? {
+                ask_for_values(&start, &upstream, prepared);
+                prepared.entry(own_id.clone()).or_default().early = Some(start);
+            }
+        } else if changing.contains_key(&own_id) {
+            // An update can change what a name stands for, so later stacks do nothing meanwhile.
+            upstream.barriers = BTreeSet::from([stack.key()]);
+        } else {
+            upstream.barriers.extend(upstream.all.iter().cloned());
+        }
+        upstreams.insert(own_id, upstream);
+    }
+    Ok(())
+}
+
+fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
+    let is_create = |step: &Step| step.operation == Operation::Create && step.restores.is_none();
+    stack.before("").is_none() && planned.plan.steps().all(is_create)
+}
+
+/// Returns the stacks on which one depends without taking a value. Nothing tells what it needs of them.
+fn unreferenced(
+    deployment: &Deployment,
+    needs: &BTreeSet<RecordKey>,
+    upstream: &BTreeSet<RecordKey>,
+) -> BTreeSet<RecordKey> {
+    let reads = deployment.stack.reads();
+    let referenced =
+        uses(deployment, &reads, upstream).iter().map(|used| lock_of(&used.key.producer)).collect();
+    let declared = &deployment.stack.stack.inputs.config.depends_on & upstream;
+    &(&declared | needs) - &referenced
+}
+
+fn ask_for_values(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
+    // A stack that offers no value also has to wait before its rollback, because a resource may name one of its own literally.
+    for producer in upstream.all.difference(&upstream.barriers) {
+        let wanted = start.creates.values().flatten().filter(|value| value.producer == *producer);
+        let offers = prepared.entry(id(producer)).or_default().offers.get_or_insert_default();
+        offers.extend(wanted.map(|value| value.name.clone()));
+    }
+}
+
+fn early_start(
+    deployment: &Deployment,
+    needs: BTreeSet<RecordKey>,
+    upstream: &Upstream,
+) -> Result<Option<EarlyStart>> {
+    let Deployment { stack, planned } = deployment;
+    // A producer may write a parameter on which a condition depends, and a proxy stack has to hold imports before they are used.
+    if needs.is_subset(&upstream.barriers)
+        || stack.stack.lookups.reads_writable_parameters()
+        || planned.plan.proxy.is_some()
+    {
+        return Ok(None);
+    }
+    let tree = stack.tree()?;
+    // What a macro has made of a template is certain only with all values.
+    if Expansion::kept_in(&tree).get("").is_some_and(|expansion| expansion.own_macros().next().is_some()) {
+        return Ok(None);
+    }
+    let template = &tree.stack("")?.template;
+    let of_root =
+        stack.own_reads.get("").map(|reads| uses(deployment, reads, &upstream.all)).unwrap_or_default();
+    let mut creates: BTreeMap<String, BTreeSet<OutputKey>> = BTreeMap::new();
+    for step in planned.plan.applies.iter().filter(|step| is_harmless(step, template)) {
+        let inherited: Option<Vec<_>> = step.needs.iter().map(|need| creates.get(need)).collect();
+        let Some(inherited) = inherited else { continue };
+        let own = of_root.iter().filter(|used| used.is_in(&step.logical_id)).map(|used| &used.key);
+        let values = own.chain(inherited.into_iter().flatten()).cloned().collect();
+        creates.insert(step.id.clone(), values);
+    }
+    if creates.is_empty() {
+        return Ok(None);
+    }
+    let reads = stack.reads();
+    let all = uses(deployment, &reads, &upstream.all);
+    Ok(Some(EarlyStart {
+        creates,
+        barriers: upstream.barriers.clone(),
+        needs,
+        exports: all.iter().filter(|used| used.is_export).map(|used| used.key.clone()).collect(),
+        sources: all.iter().map(|used| used.key.producer.clone()).collect(),
+    }))
+}
+
+/// Whether a create in the root template changes nothing for others, and a rollback would leave nothing of it.
+fn is_harmless(step: &Step, template: &Template) -> bool {
+    let Some(resource) = template.resources.get(&step.logical_id) else { return false };
+    let is_own = |role: &Value| role["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id));
+    is_passive(&step.type_name, &step.desired)
+        && resource.deletion_policy != Some(DeletionPolicy::Retain)
+        && attached_roles(&resource.properties).iter().all(is_own)
+}
+
+/// A value of another stack, with the places that use it.
+struct Use<'r> {
+    key: OutputKey,
+    is_export: bool,
+    places: &'r [TemplateLocation],
+}
+
+impl Use<'_> {
+    fn is_in(&self, logical_id: &str) -> bool {
+        self.places.iter().any(|place| place.logical_id.as_deref() == Some(logical_id))
+    }
+}
+
+/// Returns those of the reads whose values come from the `upstream` stacks.
+fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<RecordKey>) -> Vec<Use<'r>> {
+    let imports = &deployment.planned.plan.imports;
+    let account = deployment.stack.routing.account.as_str();
+    let mut uses = Vec::new();
+    for (name, places) in &reads.exports {
+        let known = imports.exports.get(name).map(|found| &found.producer);
+        if let Some(producer) = known.or_else(|| imports.later_exports.get(name)) {
+            let key = OutputKey { producer: producer.clone(), name: name.clone() };
+            uses.push(Use { key, is_export: true, places });
+        }
+    }
+    for (read, places) in reads.outputs.iter().filter(|(read, _)| read.abroad(account).is_none()) {
+        let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
+        uses.push(Use { key, is_export: false, places });
+    }
+    uses.retain(|used| upstream.contains(&lock_of(&used.key.producer)));
+    uses
+}

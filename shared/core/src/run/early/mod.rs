@@ -1,0 +1,67 @@
+//! A new stack creates its passive resources before its producers have ended (requirement P37).
+//!
+//! `prepare` [chooses](choose) these resources. The stack then works in rounds. In each, `resolve` writes an [`EarlyPlan`] with the
+//! values that the producers [offer](EarlyValues) so far, and `provision` carries it out until further values exist or the turn of
+//! the stack has come. The ordinary steps follow, and continue the calls that are open.
+//! `docs/internals/decisions/new-stacks-start-early.md` says why this is safe.
+
+mod choice;
+mod round;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::choice::choose;
+pub use self::round::{EarlyPlan, NextStep, ProducerStatus, Producers};
+use super::document;
+use crate::name::RecordKey;
+use crate::references::exports::Published;
+
+/// What a stack may do before its turn.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlyStart {
+    /// The ids of the resources to create, each with the values that it needs, also through its dependencies.
+    pub creates: BTreeMap<String, BTreeSet<OutputKey>>,
+    /// The stacks that have to end before anything is created.
+    pub barriers: BTreeSet<RecordKey>,
+    /// The stacks with changes for which the turn waits directly.
+    pub needs: BTreeSet<RecordKey>,
+    /// All exports that the stack imports from stacks with changes.
+    pub exports: BTreeSet<OutputKey>,
+    /// The records of stacks with changes from which it imports or reads.
+    pub sources: BTreeSet<RecordKey>,
+}
+
+/// An export or an output of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OutputKey {
+    pub producer: RecordKey,
+    pub name: String,
+}
+
+/// The document `early/values.json`: those outputs of a new stack whose resources are finished. Only this run sees them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct EarlyValues {
+    pub execution: String,
+    pub values: Published,
+}
+
+document!(EarlyValues, "early/values.json", execution);
+
+impl EarlyValues {
+    /// Adds values, and returns whether any is new. None leaves, because a consumer may have built on it.
+    pub fn add(&mut self, more: Published) -> bool {
+        let count = self.values.outputs.len();
+        self.values.outputs.extend(more.outputs);
+        self.values.texts.extend(more.texts);
+        self.values.origins.extend(more.origins);
+        self.values.outputs.len() > count
+    }
+
+    /// Returns the fingerprints of the resources from which the exports come.
+    pub fn resources(&self) -> BTreeSet<String> {
+        let origins = self.values.origins.values().flatten();
+        origins.flat_map(|origin| origin.resources.keys().cloned()).collect()
+    }
+}

@@ -1,0 +1,199 @@
+//! Decides what a stack creates in one round before its turn, and when that round is over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{EarlyStart, OutputKey};
+use crate::name::RecordKey;
+use crate::references::export_state::lock_of;
+use crate::references::exports::{Difference, Published};
+use crate::references::imported::Imported;
+use crate::references::planned_stacks::PlannedStacks;
+use crate::run::plan::Deployment;
+use crate::run::steps::resolve::PlanDocument;
+use crate::run::{Document as _, StackRef, document};
+
+/// Each round adds events to the history of the execution, which has to hold those of a hundred stacks.
+const MOST_ROUNDS: usize = 6;
+
+/// How far a stack is that comes before another one.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ProducerStatus {
+    /// It has not ended, and offers these values.
+    Pending(Box<Published>),
+    Succeeded,
+    Failed,
+}
+
+/// The statuses of the stacks before one, as far as they were read.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Producers(pub BTreeMap<RecordKey, ProducerStatus>);
+
+impl Producers {
+    pub fn has_succeeded(&self, key: &RecordKey) -> bool {
+        self.0.get(key) == Some(&ProducerStatus::Succeeded)
+    }
+
+    fn offered(&self, key: &RecordKey) -> Option<&Published> {
+        match self.0.get(key)? {
+            ProducerStatus::Pending(values) => Some(values),
+            ProducerStatus::Succeeded | ProducerStatus::Failed => None,
+        }
+    }
+
+    fn has(&self, value: &OutputKey) -> bool {
+        self.has_succeeded(&lock_of(&value.producer))
+            || self.offered(&value.producer).is_some_and(|offered| offered.outputs.contains_key(&value.name))
+    }
+}
+
+/// What follows a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextStep {
+    /// Further resources have their values.
+    Round,
+    /// The stack waits for its turn, which may have come already, or may never come.
+    Turn,
+}
+
+impl EarlyStart {
+    /// Returns the stacks whose progress lets this one do more.
+    pub fn watched(&self) -> BTreeSet<RecordKey> {
+        let sources = self.sources.iter().map(lock_of);
+        sources.chain(self.needs.iter().chain(&self.barriers).cloned()).collect()
+    }
+
+    /// Whether the early creates need a value of a stack.
+    pub fn needs_values_of(&self, key: &RecordKey) -> bool {
+        self.creates.values().flatten().any(|value| value.producer == *key)
+    }
+
+    /// Whether the turn of the stack has come, or will not come.
+    pub fn is_over(&self, producers: &Producers) -> bool {
+        producers.0.values().any(|status| *status == ProducerStatus::Failed)
+            || self.needs.iter().chain(&self.barriers).all(|key| producers.has_succeeded(key))
+    }
+
+    /// Returns the ids of the resources that have all their values.
+    pub fn ready(&self, producers: &Producers) -> BTreeSet<String> {
+        if !self.barriers.iter().all(|key| producers.has_succeeded(key)) {
+            return BTreeSet::new();
+        }
+        let ready = self.creates.iter().filter(|(_, values)| values.iter().all(|value| producers.has(value)));
+        ready.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns the values of the producers that have not ended. Those of the others are on record.
+    pub fn pending_stacks(&self, producers: &Producers) -> PlannedStacks {
+        let mut stacks = PlannedStacks::default();
+        for key in self.sources.iter().filter(|key| !producers.has_succeeded(&lock_of(key))) {
+            let exports = self.exports.iter().filter(|export| export.producer == *key);
+            let names = exports.map(|export| export.name.clone()).collect();
+            stacks.add_pending(key.clone(), names, producers.offered(key).cloned().unwrap_or_default());
+        }
+        stacks
+    }
+
+    /// Leaves in the plan of a stack only what concerns its early creates. Exports and nested stacks wait for the turn.
+    pub fn narrow(&self, deployment: &mut Deployment) {
+        let Deployment { stack, planned } = deployment;
+        let plan = &mut planned.plan;
+        plan.applies.retain(|step| self.creates.contains_key(&step.id));
+        plan.nested.clear();
+        planned.parts.retain(|path, _| path.is_empty());
+        for part in planned.parts.values_mut() {
+            part.difference = Difference::default();
+            // The record has no import yet from some producers. If the run dies, a destroy still has to know their order.
+            part.reads.depends_on = Imported::default().unread(&stack.stack.inputs.config.depends_on);
+        }
+    }
+}
+
+/// One of the documents `early/NUMBER.json` of a stack: the plan of a round.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct EarlyPlan {
+    pub execution: String,
+    /// The number of the round, from 0.
+    pub round: usize,
+    pub start: EarlyStart,
+    /// The ids of the resources that this round creates, unless an earlier one has.
+    pub ready: BTreeSet<String>,
+    /// The steps of all early creates. There is no plan as long as none of them is ready.
+    pub plan: Option<PlanDocument>,
+}
+
+document!(EarlyPlan, "early", execution);
+
+impl EarlyPlan {
+    pub fn name(round: usize) -> String {
+        format!("{}/{round}.json", Self::NAME)
+    }
+
+    /// Returns how many rounds have been planned for a stack.
+    pub fn count(stack: &StackRef) -> usize {
+        (0..MOST_ROUNDS).take_while(|round| stack.documents.contains_key(&Self::name(*round))).count()
+    }
+
+    /// Whether no later round could create anything more.
+    pub fn is_last(&self) -> bool {
+        self.round + 1 >= MOST_ROUNDS || self.ready.len() == self.start.creates.len()
+    }
+
+    /// Returns what follows, if the round is over because of the producers.
+    pub fn next_step(&self, producers: &Producers) -> Option<NextStep> {
+        if self.start.is_over(producers) {
+            return Some(NextStep::Turn);
+        }
+        let has_more = !self.is_last() && !self.start.ready(producers).is_subset(&self.ready);
+        has_more.then_some(NextStep::Round)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ProducerStatus::{Failed, Succeeded};
+    use super::*;
+    use crate::references::testing::key;
+
+    fn pending(names: &[&str]) -> ProducerStatus {
+        let outputs = names.iter().map(|name| ((*name).to_owned(), "value".into())).collect();
+        ProducerStatus::Pending(Box::new(Published { outputs, ..Published::default() }))
+    }
+
+    #[test]
+    fn p37_a_round_ends_when_more_can_start_or_the_producers_have_ended() {
+        let values = |names: &[&str]| {
+            names
+                .iter()
+                .map(|name| OutputKey { producer: key("Network"), name: (*name).to_owned() })
+                .collect()
+        };
+        let start = EarlyStart {
+            creates: [("Role".to_owned(), values(&[])), ("Group".to_owned(), values(&["A", "B"]))].into(),
+            barriers: [key("Setup")].into(),
+            needs: [key("Network")].into(),
+            ..EarlyStart::default()
+        };
+        let table = [
+            (pending(&[]), pending(&["A", "B"]), 0, 0, None),
+            (Succeeded, pending(&["A"]), 0, 1, None),
+            (Succeeded, pending(&["A", "B"]), 0, 2, Some(NextStep::Round)),
+            (Succeeded, pending(&["A", "B"]), MOST_ROUNDS - 1, 2, None),
+            (Succeeded, Succeeded, 0, 2, Some(NextStep::Turn)),
+            (Failed, pending(&[]), 0, 0, Some(NextStep::Turn)),
+        ];
+        for (setup, network, round, ready, next) in table {
+            let producers = Producers([(key("Setup"), setup), (key("Network"), network)].into());
+            let plan = EarlyPlan {
+                execution: String::new(),
+                round,
+                start: start.clone(),
+                ready: ["Role".to_owned()].into(),
+                plan: None,
+            };
+            assert_eq!(start.ready(&producers).len(), ready, "{producers:?}");
+            assert_eq!(plan.next_step(&producers), next, "{producers:?}");
+        }
+    }
+}

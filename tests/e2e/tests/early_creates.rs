@@ -1,0 +1,91 @@
+//! A new stack creates passive resources before its producers have ended. The simulation has the combinations.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{
+    App, Gate, PARAMETER, QUEUE, Stack, World, import, producer_of, setting, world_of_cloud_control,
+};
+use cdkd_fault_proxy::{FaultRule, When};
+use serde_json::{Value, json};
+
+use crate::turns::wait_until;
+
+/// Returns a producer whose parameter comes after its queue, and a consumer whose queue and parameter name that queue.
+fn app(name: &str, mut more: Value) -> App {
+    let mut last = setting(&json!(format!("last of {name}")));
+    last["DependsOn"] = json!("Q");
+    let redrive = json!({ "deadLetterTargetArn": import(name), "maxReceiveCount": 3 });
+    more["Q"] = json!({ "Type": QUEUE, "Properties": { "RedrivePolicy": redrive } });
+    more["P"] = setting(&import(name));
+    App::from([
+        producer_of(&format!("{name}Base"), &[name], &json!({}), &json!({ "Last": last })),
+        Stack::with(&format!("{name}Top"), &more),
+    ])
+}
+
+fn hold_producer<'w>(world: &'w World, name: &str) -> Gate<'w> {
+    Gate::new(
+        world,
+        FaultRule::on("cloudcontrol", "CreateResource").body(&format!("last of {name}")),
+        When::Before,
+    )
+}
+
+#[test]
+fn p37_only_passive_resources_start_early_and_one_that_fails_is_tried_again() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let secret = json!({ "Name": "soon", "SecretString": "alias/before-the-producer" });
+    api.json(cdkd_test_support::Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    let more = json!({
+        "Kept": { "Type": QUEUE, "DeletionPolicy": "Retain" },
+        "Keyed": { "Type": QUEUE, "Properties": { "KmsMasterKeyId": "{{resolve:secretsmanager:soon}}" } },
+        "Unlucky": { "Type": QUEUE, "DependsOn": "Q" },
+    });
+    world.fail(QUEUE, "CREATE", "SoonTop-Unlucky");
+    let gate = hold_producer(&world, "Soon");
+    let execution = world.start_deploy(app("Soon", more), json!({}));
+    wait_until("the second early create has failed", || world.hits("SoonTop-Unlucky") == 1);
+    assert_eq!(world.queues("SoonTop"), 1);
+    assert_eq!(world.parameters("SoonTop"), [""; 0]);
+    world.try_deploy(cdkd_e2e::consumer("SoonOutsider", &["Soon"])).refused("ExportNotFound");
+
+    drop(gate);
+    let outcome = api.wait(&execution).unwrap();
+    assert!(outcome.succeeded(), "{outcome}");
+    assert_eq!(outcome.output.unwrap()["stacks"][1]["counts"]["create"], 5);
+    assert_eq!(world.queues("SoonTop"), 4);
+    let queue = Value::from(api.queue(&world.physical_id("SoonTop", "Q")).unwrap().unwrap());
+    assert!(queue.to_string().contains(&world.held("SoonTop")), "{queue}");
+}
+
+#[test]
+fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
+    let world = world_of_cloud_control();
+    for (name, can_be_undone) in [("Undone", true), ("Stuck", false)] {
+        let base = format!("{name}Base");
+        let top = format!("{name}Top");
+        world.fail(PARAMETER, "CREATE", &format!("last of {name}"));
+        if !can_be_undone {
+            world.fail(QUEUE, "DELETE", &top);
+        }
+        let gate = hold_producer(&world, name);
+        let execution = world.start_deploy(app(name, json!({})), json!({}));
+        wait_until("the consumer has started", || world.queues(&top) == 1);
+        drop(gate);
+        let outcome = world.aws.api().wait(&execution).unwrap();
+        assert_eq!(outcome.error.as_deref(), Some("ProvisioningFailed"), "{outcome}");
+        if can_be_undone {
+            assert!(
+                ["rolledBack", "notStarted"].iter().all(|word| outcome.to_string().contains(word)),
+                "{outcome}"
+            );
+        } else {
+            assert_eq!([world.queues(&base), world.queues(&top)], [1, 1]);
+            world.try_destroy(&[&base]).refused("StackHasActiveImportsError");
+            world.destroy_all(&[&base, &top]);
+        }
+        assert_eq!([world.queues(&base), world.queues(&top)], [0, 0]);
+        world.check_not_on_record(&top);
+    }
+}
