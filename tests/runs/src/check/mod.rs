@@ -615,6 +615,26 @@ impl<'a> Scene<'a> {
         now.into_iter().chain(earlier).flatten().chain(named_by(value)).collect()
     }
 
+    /// Returns the resources behind an export that a new stack may have used before its new producer has published it.
+    fn origins_of_early_value(&self, consumer: StackName, export: &str) -> BTreeSet<String> {
+        let mut origins = BTreeSet::new();
+        if self.before.stack(consumer).has_record || self.after.export(export).is_some() {
+            return origins;
+        }
+        for (name, version) in self.runs_of(consumer).into_iter().flat_map(|run| &run.intent.versions) {
+            let stack = &self.checker.versions[*version];
+            if let Some(declared) = stack.exports.get(export)
+                && !self.before.stack(*name).has_record
+            {
+                origins.extend(self.origins(*name, stack, &declared.value));
+                if let Source::Import(passed_on) = &declared.value {
+                    origins.extend(self.origins_of_early_value(consumer, passed_on));
+                }
+            }
+        }
+        origins
+    }
+
     /// Whether the only run of a stack has brought it to the end of a deploy.
     fn is_complete(&self, stack: StackName) -> bool {
         let &[run] = self.runs_of(stack).as_slice() else { return false };
@@ -687,6 +707,7 @@ impl<'a> Scene<'a> {
             known.may_have_passing_value |=
                 self.after.export(import).is_some_and(|(from, _)| self.runs_of(from).len() > 1);
             known.holds.extend(self.origins_of_export(import));
+            known.holds.extend(self.origins_of_early_value(name, import));
             let earlier =
                 self.before.export(import).and_then(|(from, _)| self.checker.known(from).origins.get(import));
             if views.len() > 1 {
