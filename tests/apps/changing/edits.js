@@ -136,6 +136,7 @@ module.exports = {
 
   // Two stacks that only `addDependency` links
   "add-linked-stacks": on("linked"),
+  "add-stacks-that-start-early": become("linked", "byValue", [undefined]),
   "change-linked-resource": next("welcome", (state) => state.linked),
   "remove-linked-stacks": off("linked"),
 

@@ -210,7 +210,7 @@ class Shop extends cdk.Stage {
     if (state.output) new cdk.CfnOutput(stack, "WorkerName", { value: worker.functionName });
   }
 
-  /** Returns two stacks that share no value. The custom resource knows its handler only by a fixed name. */
+  /** Returns two stacks that share at most one value. The custom resource knows its handler only by a fixed name. */
   addLinkedStacks(state) {
     const [hooks, setup] = ["Hooks", "Setup"].map((id) => new cdk.Stack(this, id));
     const functionName = `hook-of-${this.stageName}`;
@@ -227,6 +227,11 @@ class Shop extends cdk.Stage {
     });
     new cdk.CustomResource(setup, "Welcome", { serviceToken, properties: { Value: `welcome ${state.welcome}` } });
     setup.addDependency(hooks);
+    if (state.linked === "byValue") {
+      // The role may start early, and the custom resource still has to wait for its handler.
+      const auditor = new iam.Role(setup, "Auditor", { assumedBy: new iam.AccountRootPrincipal() });
+      auditor.addToPolicy(new iam.PolicyStatement({ actions: ["iam:GetRole"], resources: [role.roleArn] }));
+    }
     return [hooks, setup];
   }
 }

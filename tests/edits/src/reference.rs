@@ -59,7 +59,7 @@ fn first_deploy(
         account.check_out(commit)?;
         let patterns: Vec<String> = new.iter().map(|(name, _)| format!("{name}/*")).collect();
         let arguments: Vec<&str> =
-            ["deploy"].into_iter().chain(patterns.iter().map(String::as_str)).collect();
+            ["deploy", "--no-early-creates"].into_iter().chain(patterns.iter().map(String::as_str)).collect();
         account.run(&arguments)?;
         let mut all = describe(account, &account.snapshot()?);
         for (name, stage) in new {
