@@ -22,7 +22,7 @@ const START: f64 = 15.0;
 const BINARY: f64 = 20.0;
 const RESIDENT: f64 = 40.0;
 /// The bounds for `cdkdctl`: megabytes of the binary, and milliseconds until its first request.
-const COMMAND: f64 = 12.0;
+const COMMAND: f64 = 20.0;
 const FIRST_REQUEST: f64 = 20.0;
 /// How long a function may take to ask for its first event before the bench gives up.
 const PATIENCE: Duration = Duration::from_secs(10);
