@@ -12,6 +12,7 @@ mod garbage;
 mod graph;
 mod images;
 mod large_run;
+mod layered;
 mod publish;
 mod references;
 mod rewrite;
@@ -107,6 +108,8 @@ enum Deploys {
     Overhead,
     /// First deploys of six applications
     First,
+    /// First deploys of two apps of four stacks, with and without early creates; needs Node.js
+    Layered,
     /// List prices of deploys and of an idle month
     Cost,
 }
@@ -124,6 +127,7 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
         Deploys::Upload => upload::measure(),
         Deploys::Overhead => deploy::overhead(),
         Deploys::First => deploy::first_deploys(),
+        Deploys::Layered => layered::measure(),
         Deploys::Cost => cost::measure(),
     };
     Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())

@@ -1,11 +1,11 @@
 //! Computes the shortest time in which AWS can create or delete an app, from its templates and the durations of the emulator.
 //!
-//! A resource begins when those that it names are done, and a stack when those are through from which it imports. cdkd's own work
-//! takes no time here.
+//! A resource begins when those that it names are done, and a stack when those are through from which it imports. In a first
+//! deploy, a passive resource needs only its values. cdkd's own work takes no time here.
 
 use std::collections::BTreeMap;
 
-use cdkd_core::resource_types::facts;
+use cdkd_core::resource_types::{facts, is_passive};
 use cdkd_core::{plan, services};
 use cdkd_test_support::LocalAws;
 use serde_json::Value;
@@ -36,6 +36,42 @@ pub(super) struct Durations(Value);
 struct Ends {
     usable: f64,
     done: f64,
+    /// Whether it may begin before the turn of its stack.
+    is_early: bool,
+}
+
+/// When the passive resources of a new stack begin.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    Early,
+    InTurn,
+}
+
+/// When the resources of a stack may begin.
+#[derive(Default)]
+struct Earliest<'t> {
+    /// The end of its producers.
+    turn: f64,
+    /// For each passive resource, when its values from other stacks exist.
+    early: BTreeMap<&'t str, f64>,
+}
+
+/// An output of an earlier stack.
+struct Output {
+    stack: String,
+    name: String,
+    export: Value,
+    exists: f64,
+    end_of_stack: f64,
+}
+
+impl Output {
+    fn is_used_in(&self, value: &Value) -> bool {
+        let read = &value["Fn::GetStackOutput"];
+        read["StackName"] == *self.stack && read["OutputName"] == *self.name
+            || value.get("Fn::ImportValue") == Some(&self.export)
+            || children(value).any(|inner| self.is_used_in(inner))
+    }
 }
 
 impl Durations {
@@ -87,7 +123,8 @@ impl Durations {
             let imports = texts_at(template, "Fn::ImportValue");
             let before = imports.iter().filter_map(|name| by_export.get(name).copied());
             let before = before.fold(CriticalPath::default(), longer);
-            let seconds = before.seconds + self.of_stack(&template["Resources"], operation);
+            let (own, _) = self.of_stack(&template["Resources"], operation, &Earliest::default());
+            let seconds = before.seconds + own;
             let path = CriticalPath { seconds, stacks: before.stacks + 1 };
             by_export.extend(texts_at(&template["Outputs"], "Name").into_iter().map(|name| (name, path)));
             longest = longer(longest, path);
@@ -95,15 +132,58 @@ impl Durations {
         longest
     }
 
-    /// Deletes run in the opposite order, but a path is as long in both directions.
-    fn of_stack(&self, resources: &Value, operation: Operation) -> f64 {
+    /// Returns the seconds of a first deploy of these stacks, of which producers come first.
+    pub(super) fn first_deploy(&self, stacks: &[(String, Value)], start: Start) -> f64 {
+        let mut outputs: Vec<Output> = Vec::new();
+        let mut longest: f64 = 0.0;
+        for (stack, template) in stacks {
+            let latest = |value: &Value, time: fn(&Output) -> f64| {
+                outputs.iter().filter(|output| output.is_used_in(value)).map(time).fold(0.0, f64::max)
+            };
+            let mut earliest =
+                Earliest { turn: latest(template, |output| output.end_of_stack), ..Earliest::default() };
+            for (id, resource) in template["Resources"].as_object().into_iter().flatten() {
+                if start == Start::Early
+                    && is_passive(type_of(resource), &resource["Properties"])
+                    && resource["DeletionPolicy"] != "Retain"
+                {
+                    earliest.early.insert(id, latest(resource, |output| output.exists));
+                }
+            }
+            let (end, ends) = self.of_stack(&template["Resources"], Operation::Create, &earliest);
+            let end_of_stack = end.max(earliest.turn);
+            for (name, output) in template["Outputs"].as_object().into_iter().flatten() {
+                let named = [texts_at(output, "Ref"), texts_at(output, "Fn::GetAtt")].concat();
+                let exists =
+                    named.iter().filter_map(|id| ends.get(*id)).map(|ends| ends.done).fold(0.0, f64::max);
+                outputs.push(Output {
+                    stack: stack.clone(),
+                    name: name.clone(),
+                    export: output["Export"]["Name"].clone(),
+                    exists: exists.min(end_of_stack),
+                    end_of_stack,
+                });
+            }
+            longest = longest.max(end_of_stack);
+        }
+        longest
+    }
+
+    /// Returns the end of a stack, and those of its resources. Deletes run in the opposite order, but a path is as long in both
+    /// directions.
+    fn of_stack(
+        &self,
+        resources: &Value,
+        operation: Operation,
+        earliest: &Earliest<'_>,
+    ) -> (f64, BTreeMap<String, Ends>) {
         let mut known = BTreeMap::new();
         let ids = resources.as_object().into_iter().flat_map(|all| all.keys());
         let end = |id: &String| {
-            let ends = self.ends(resources, id, operation, &mut known);
+            let ends = self.ends(resources, id, operation, earliest, &mut known);
             if facts(type_of(&resources[id])).stabilizes_later { ends.usable } else { ends.done }
         };
-        ids.map(end).fold(0.0, f64::max)
+        (ids.map(end).fold(0.0, f64::max), known)
     }
 
     fn ends(
@@ -111,6 +191,7 @@ impl Durations {
         resources: &Value,
         id: &str,
         operation: Operation,
+        earliest: &Earliest<'_>,
         known: &mut BTreeMap<String, Ends>,
     ) -> Ends {
         if let Some(ends) = known.get(id) {
@@ -125,10 +206,12 @@ impl Durations {
         let awaited: Vec<&str> = awaited.iter().filter_map(Value::as_str).collect();
         let needs =
             [texts_at(properties, "Ref"), texts_at(properties, "Fn::GetAtt"), awaited.clone()].concat();
+        let mut is_early = earliest.early.contains_key(id);
         let mut start: f64 = 0.0;
         for need in needs.into_iter().filter(|need| resources.get(need).is_some()) {
             let needed = type_of(&resources[need]);
-            let ends = self.ends(resources, need, operation, known);
+            let ends = self.ends(resources, need, operation, earliest, known);
+            is_early &= ends.is_early;
             let is_identity = ["AWS::IAM::Role", "AWS::IAM::InstanceProfile"].contains(&needed);
             start = start.max(if is_create && is_identity && service_of(type_name) != "iam" {
                 ends.done + IAM_DELAY
@@ -138,8 +221,9 @@ impl Durations {
                 ends.done
             });
         }
+        let start = start.max(if is_early { earliest.early[id] } else { earliest.turn });
         let own = self.of_resource(type_name, properties, operation);
-        let ends = Ends { usable: start + own.usable, done: start + own.done };
+        let ends = Ends { usable: start + own.usable, done: start + own.done, is_early };
         known.insert(id.to_owned(), ends);
         ends
     }
@@ -148,7 +232,7 @@ impl Durations {
     fn of_resource(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
         if services::creates(type_name, properties) {
             let done = self.response(&service_of(type_name));
-            return Ends { usable: done, done };
+            return Ends { usable: done, done, ..Ends::default() };
         }
         let (usable, done) = match operation {
             Operation::Create if self.0["types"][type_name]["identifier"].is_number() => {
@@ -157,7 +241,11 @@ impl Durations {
             Operation::Create => ("create", "create"),
             Operation::Delete => ("delete", "delete"),
         };
-        Ends { usable: self.of_handler(type_name, usable), done: self.of_handler(type_name, done) }
+        Ends {
+            usable: self.of_handler(type_name, usable),
+            done: self.of_handler(type_name, done),
+            ..Ends::default()
+        }
     }
 
     pub(super) fn response(&self, service: &str) -> f64 {
@@ -181,12 +269,12 @@ fn service_of(type_name: &str) -> String {
 /// Returns the texts under a key at any depth. Of a list, only the first element counts.
 fn texts_at<'v>(value: &'v Value, key: &str) -> Vec<&'v str> {
     let own = value[key].as_str().or(value[key][0].as_str());
-    let inner = value
-        .as_object()
-        .into_iter()
-        .flat_map(|all| all.values())
-        .chain(value.as_array().into_iter().flatten());
-    own.into_iter().chain(inner.flat_map(|inner| texts_at(inner, key))).collect()
+    own.into_iter().chain(children(value).flat_map(|inner| texts_at(inner, key))).collect()
+}
+
+fn children(value: &Value) -> impl Iterator<Item = &Value> {
+    let fields = value.as_object().into_iter().flat_map(|all| all.values());
+    fields.chain(value.as_array().into_iter().flatten())
 }
 
 #[cfg(test)]
@@ -214,6 +302,20 @@ mod tests {
         let path = |operation| durations().critical_path(&app, operation);
         assert_eq!(path(Operation::Create), CriticalPath { seconds: 6.0, stacks: 2 });
         assert_eq!(path(Operation::Delete), CriticalPath { seconds: 9.0, stacks: 2 });
+    }
+
+    #[test]
+    fn a_passive_resource_waits_only_for_its_values() {
+        let producer = json!({
+            "Resources": { "Name": { "Type": "AWS::SSM::Parameter" }, "Slow": { "Type": "AWS::Lambda::Function" } },
+            "Outputs": { "Name": { "Value": { "Ref": "Name" } } },
+        });
+        let name = json!({ "Fn::GetStackOutput": { "StackName": "A", "OutputName": "Name" } });
+        let table = json!({ "Type": "AWS::DynamoDB::Table", "Properties": { "TableName": name } });
+        let stacks =
+            [("A".to_owned(), producer), ("B".to_owned(), json!({ "Resources": { "Table": table } }))];
+        let paths = [Start::Early, Start::InTurn].map(|start| durations().first_deploy(&stacks, start));
+        assert_eq!(paths.to_vec(), [17.0, 24.0]);
     }
 
     #[test]

@@ -176,7 +176,7 @@ fn seconds_to_create(durations: &Durations, resources: &Value) -> f64 {
 }
 
 /// Deploys a small stack, because functions that have just started are slower.
-fn warm_up(aws: &LocalAws) -> Result<(), String> {
+pub(super) fn warm_up(aws: &LocalAws) -> Result<(), String> {
     seconds_of(aws, &App::default().stack("Warm", &parameters(1), &[]).upload(aws)?).map(drop)
 }
 
@@ -259,11 +259,15 @@ fn deploy(aws: &LocalAws, application: &Application, suffix: &str) -> Result<f64
 
 /// Deploys an assembly, and returns the seconds that this would take in AWS.
 fn seconds_of(aws: &LocalAws, assembly: &str) -> Result<f64, String> {
+    seconds_of_input(aws, &json!({ "assembly": assembly }))
+}
+
+pub(super) fn seconds_of_input(aws: &LocalAws, input: &Value) -> Result<f64, String> {
     let began = Instant::now();
-    let execution = aws.api().start_execution("cdkd-deploy", &json!({ "assembly": assembly }))?;
+    let execution = aws.api().start_execution("cdkd-deploy", input)?;
     let outcome = aws.api().wait_at_most(&execution, Duration::from_mins(15))?;
     let seconds = began.elapsed().as_secs_f64() / TIME_FACTOR;
-    if outcome.succeeded() { Ok(seconds) } else { Err(format!("{assembly}: {outcome}")) }
+    if outcome.succeeded() { Ok(seconds) } else { Err(format!("{input}: {outcome}")) }
 }
 
 fn resource(type_name: &str, properties: Value) -> Value {
