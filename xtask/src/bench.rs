@@ -232,9 +232,10 @@ fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
-/// Builds a program of `tests/bench`. With the features of the whole workspace, all of them share one build of the SDK.
+/// Builds a program of `tests/bench`. With the features of these packages, it shares the optimized SDK with the other benchmarks.
 fn build_program(name: &str) -> Result<(), String> {
-    workspace::run(workspace::cargo().args(["build", "--release", "--workspace", "--bin", name]))
+    let packages = ["--package=cdkd-local", "--package=cdkd-client", "--package=cdkd-bench"];
+    workspace::run(workspace::cargo().args(["build", "--release", "--bin", name]).args(packages))
 }
 
 /// Runs a program that uses the AWS at `endpoint`. Returns what it printed.
