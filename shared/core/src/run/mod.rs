@@ -12,6 +12,7 @@
 //! | [`steps::rewrite`] | `run.json`, `assets.json` | where assets go, and the references to them |
 //! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
 //! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
+//! | [`early`] | `early/` | what a new stack creates before its producers have ended |
 //! | [`steps::resolve`] | `plan.json` | the plan of a stack, with the help of [`planning`] |
 //! | [`steps::apply`] | `done/` | what happens after a resource has failed |
 //! | [`steps::stage`], [`steps::watch`] | `staged.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |

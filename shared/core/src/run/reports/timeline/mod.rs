@@ -104,16 +104,19 @@ fn reason(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<usize> {
     let bar = later.first()?;
     let waited_for = bar.step.waited_for.as_ref();
     let needed = |other: &Bar<'_>| other.stack == bar.stack && Some(&other.step.logical_id) == waited_for;
-    earlier.iter().rposition(needed).or_else(|| {
-        // The step waited for its turn, for the deletes or the rollback to begin, or for a related stack. All of this ends when
-        // another step does.
-        let gave_way = |other: &Bar<'_>| {
-            other.end() <= bar.step.started
-                && (other.stack == bar.stack || related.contains(&(other.stack, bar.stack)))
+    let needed = earlier.iter().enumerate().rfind(|(_, other)| needed(other));
+    // Without such a step, it waited for its turn, for the deletes or the rollback to begin, or for a related stack. It also waited for
+    // that stack if what it needs was created early. All of this ends when another step does.
+    let gave_way = |other: &Bar<'_>| {
+        let counts = if other.stack == bar.stack {
+            needed.is_none()
+        } else {
+            related.contains(&(other.stack, bar.stack))
         };
-        let before = earlier.iter().enumerate().filter(|(_, other)| gave_way(other));
-        before.max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
-    })
+        counts && other.end() <= bar.step.started
+    };
+    let before = earlier.iter().enumerate().filter(|(_, other)| gave_way(other));
+    before.chain(needed).max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
 }
 
 #[cfg(test)]
