@@ -201,7 +201,7 @@ async fn in_session(
         }
         let config = documents.read::<RunConfig>().await?;
         if !matches!(job, Job::Apply) {
-            documents.recall_locks().await;
+            documents.recall_locks_of_large_run().await;
         }
         let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
         let context = Context::new(session, acting, records.record.clone(), margin);

@@ -29,7 +29,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let (config, prepared) =
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
     let prepared = prepared.as_deref();
-    documents.recall_locks().await;
+    documents.recall_locks_of_large_run().await;
     let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
     let mut of_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
     let watched = prepared.is_some_and(|prepared| prepared.watched_since.is_some());

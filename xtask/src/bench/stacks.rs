@@ -182,9 +182,10 @@ fn a_hundred(aws: &LocalAws, rows: &mut Vec<Row>) -> Result<(), String> {
             Row::new(format!("100 stacks, {what}: largest payload"), run.largest, "bytes").below(PAYLOAD),
         );
     }
-    let began = Instant::now();
-    destroy(aws, &all.iter().map(String::as_str).collect::<Vec<_>>())?;
-    rows.push(Row::new("100 stacks, destroyed: execution", began.elapsed().as_secs_f64(), "s"));
+    let run = execute(aws, "cdkd-destroy", &json!({ "stacks": all }))?;
+    rows.push(Row::new("100 stacks, destroyed: execution", run.seconds, "s"));
+    rows.push(Row::new("100 stacks, destroyed: requests", run.count(|_| true), ""));
+    rows.push(Row::new("  of the scans before the deletes", run.count(|request| request.is_of_scan), ""));
     Ok(())
 }
 
@@ -200,6 +201,7 @@ pub(super) struct Request {
     operation: String,
     resource: String,
     status: Option<u16>,
+    is_of_scan: bool,
 }
 
 /// An execution that succeeded.
@@ -255,6 +257,7 @@ pub(super) fn execute(aws: &LocalAws, machine: &str, input: &Value) -> Result<Ru
             request.function.as_deref().is_some_and(|function| function != "cdkd-rebuild-index")
         })
         .map(|request| Request {
+            is_of_scan: request.function.as_deref() == Some("cdkd-strong-ref-scan"),
             service: request.service,
             operation: request.operation,
             resource: request.resource,

@@ -115,19 +115,20 @@ impl RunDocuments<'_> {
 
     /// Returns what [`Prepared::locks`] has to say after a scan.
     pub fn known_locks(&self) -> Vec<String> {
-        let is_large = self.run.documents.contains_key(WaveQueue::NAME);
-        if !is_large {
-            return Vec::new();
-        }
         self.runs.aws.known_locks.borrow().iter().cloned().collect()
     }
 
     /// Tells later scans of this process which locks `prepare` has read. Without that, they read them again.
     pub async fn recall_locks(&self) {
-        if self.run.documents.contains_key(WaveQueue::NAME)
-            && let Ok(Some(prepared)) = Box::pin(self.read_if_written::<Prepared>()).await
-        {
+        if let Ok(Some(prepared)) = Box::pin(self.read_if_written::<Prepared>()).await {
             self.runs.aws.known_locks.borrow_mut().extend(prepared.locks.iter().cloned());
+        }
+    }
+
+    /// Does the same for a step that seldom scans. That is worth a read only if the run has many locks.
+    pub async fn recall_locks_of_large_run(&self) {
+        if self.run.documents.contains_key(WaveQueue::NAME) {
+            self.recall_locks().await;
         }
     }
 

@@ -28,7 +28,7 @@ pub struct Prepared {
     /// The moves to make before the first stack is deployed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// In a large run: the `ETag`s of locks that belong to executions. The scans of its stacks need not read them.
+    /// The `ETag`s of locks that belong to executions. The scans of its stacks need not read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
     /// If the run watches alarms: when none of them was in the state `ALARM`.
