@@ -249,7 +249,10 @@ pub fn inflate(entry: &ZipEntry, bytes: &[u8]) -> Result<Vec<u8>> {
     if size < entry.size {
         return Err(damaged(entry, "decompresses to less than the zip states"));
     }
-    if rawzip::crc32(&content) != entry.crc {
+    // Unlike that of `rawzip`, this checksum uses the instructions that processors have for it.
+    let mut checksum = flate2::Crc::new();
+    checksum.update(&content);
+    if checksum.sum() != entry.crc {
         return Err(damaged(entry, "does not match its checksum"));
     }
     Ok(content)
