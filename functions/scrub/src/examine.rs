@@ -442,8 +442,9 @@ impl<'e> Examiner<'e> {
         }
         // Records in plain text are those of other tools. So the newest revision counts also if the record no longer names it.
         let revisions = current().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
+        let has_choice = revisions.clone().nth(1).is_some();
         let named = current().find_map(|(_, kind, body)| match kind {
-            Kind::Record(key) => {
+            Kind::Record(key) if has_choice => {
                 Some(key.revision(prefix, &Record::parse(body, &key).ok()?.deploy()?.revision?))
             }
             _ => None,
