@@ -39,6 +39,7 @@ fn p37_only_passive_resources_start_early_and_one_that_fails_is_tried_again() {
     api.json(cdkd_test_support::Json::SecretsManager, "CreateSecret", &secret).unwrap();
     let more = json!({
         "Kept": { "Type": QUEUE, "DeletionPolicy": "Retain" },
+        "KeptLater": { "Type": QUEUE, "DeletionPolicy": "RetainExceptOnCreate" },
         "Keyed": { "Type": QUEUE, "Properties": { "KmsMasterKeyId": "{{resolve:secretsmanager:soon}}" } },
         "Unlucky": { "Type": QUEUE, "DependsOn": "Q" },
     });
@@ -53,8 +54,8 @@ fn p37_only_passive_resources_start_early_and_one_that_fails_is_tried_again() {
     drop(gate);
     let outcome = api.wait(&execution).unwrap();
     assert!(outcome.succeeded(), "{outcome}");
-    assert_eq!(outcome.output.unwrap()["stacks"][1]["counts"]["create"], 5);
-    assert_eq!(world.queues("SoonTop"), 4);
+    assert_eq!(outcome.output.unwrap()["stacks"][1]["counts"]["create"], 6);
+    assert_eq!(world.queues("SoonTop"), 5);
     let queue = Value::from(api.queue(&world.physical_id("SoonTop", "Q")).unwrap().unwrap());
     assert!(queue.to_string().contains(&world.held("SoonTop")), "{queue}");
 }

@@ -145,7 +145,7 @@ impl Durations {
             for (id, resource) in template["Resources"].as_object().into_iter().flatten() {
                 if start == Start::Early
                     && is_passive(type_of(resource), &resource["Properties"])
-                    && resource["DeletionPolicy"] != "Retain"
+                    && !resource["DeletionPolicy"].as_str().is_some_and(|policy| policy.starts_with("Retain"))
                 {
                     earliest.early.insert(id, latest(resource, |output| output.exists));
                 }

@@ -135,12 +135,12 @@ fn early_start(
     }))
 }
 
-/// Whether a create in the root template changes nothing for others, and a rollback would leave nothing of it.
+/// Whether a create in the root template changes nothing for others, and neither a rollback nor a destroy would leave it.
 fn is_harmless(step: &Step, template: &Template) -> bool {
     let Some(resource) = template.resources.get(&step.logical_id) else { return false };
     let is_own = |role: &Value| role["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id));
     is_passive(&step.type_name, &step.desired)
-        && resource.deletion_policy != Some(DeletionPolicy::Retain)
+        && !resource.deletion_policy.is_some_and(DeletionPolicy::retains)
         && attached_roles(&resource.properties).iter().all(is_own)
 }
 
