@@ -165,6 +165,9 @@ impl Rollback {
     ) -> Result<Worked> {
         let session = host.exports.session;
         let error = self.error.clone();
+        if !config.deploy()?.options.rollback {
+            return Ok(Worked::Failed(error, UnfinishedState::Failed));
+        }
         if self.is_needed {
             let message =
                 "a later stack could not undo its early creates, which may use the resources of this one";

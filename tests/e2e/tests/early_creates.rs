@@ -63,7 +63,9 @@ fn p37_only_passive_resources_start_early_and_one_that_fails_is_tried_again() {
 #[test]
 fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
     let world = world_of_cloud_control();
-    for (name, can_be_undone) in [("Undone", true), ("Stuck", false)] {
+    for (name, can_be_undone, rollback) in
+        [("Undone", true, true), ("Stuck", false, true), ("Left", true, false)]
+    {
         let base = format!("{name}Base");
         let top = format!("{name}Top");
         world.fail(PARAMETER, "CREATE", &format!("last of {name}"));
@@ -71,12 +73,13 @@ fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
             world.fail(QUEUE, "DELETE", &top);
         }
         let gate = hold_producer(&world, name);
-        let execution = world.start_deploy(app(name, json!({})), json!({}));
+        let execution =
+            world.start_deploy(app(name, json!({})), json!({ "options": { "rollback": rollback } }));
         wait_until("the consumer has started", || world.queues(&top) == 1);
         drop(gate);
         let outcome = world.aws.api().wait(&execution).unwrap();
         assert_eq!(outcome.error.as_deref(), Some("ProvisioningFailed"), "{outcome}");
-        if can_be_undone {
+        if can_be_undone && rollback {
             assert!(
                 ["rolledBack", "notStarted"].iter().all(|word| outcome.to_string().contains(word)),
                 "{outcome}"
