@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::prepare::PreparedStack;
 use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::AdoptedStack;
-use crate::error::Result;
+use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::plan::undone_creates::UndoneCreates;
@@ -470,7 +470,8 @@ impl UnplannedStack {
             &self.recreate,
             self.restoration(),
             self.adopted.is_some(),
-        )?;
+        )
+        .map_err(|error| self.with_way_out(error))?;
         if let Some(adopted) = &self.adopted {
             plan::adopt(&mut plan, &adopted.resources)?;
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
@@ -562,6 +563,17 @@ impl UnplannedStack {
         let mut planned = Planned::new(plan, parts, &self.record);
         self.plan_proxy(&tree.stack("")?.template, &mut planned)?;
         Ok(planned)
+    }
+
+    /// Adds to the refusal of a replacement that a stack which was never deployed can simply begin anew.
+    fn with_way_out(&self, error: Error) -> Error {
+        if error.code() != Code::CustomNamedResourceReplacement || !self.record.is_new() {
+            return error;
+        }
+        let stack = &self.key().stack;
+        error.hint(format!(
+            "no deploy of `{stack}` has finished yet; run `cdkdctl destroy {stack}` and deploy again, or change the fixed name"
+        ))
     }
 
     /// Whether the stack needs no handshake with others. Then its imports are already on record, none of its
