@@ -38,6 +38,7 @@ use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, Settings,
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::early::EarlyPlan;
 use cdkd_core::run::planning::role;
 use cdkd_core::run::planning::stack::PlannedStack;
 use cdkd_core::run::steps::abort::UnfinishedState;
@@ -52,10 +53,10 @@ use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Error, Result, plan};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::sync::Notify;
 
 use crate::context::Context;
 use crate::host::AwsHost;
+use crate::progress::Reporter;
 
 #[derive(Deserialize)]
 struct Payload {
@@ -207,20 +208,19 @@ async fn in_session(
         let context = Context::new(session, acting, records.record.clone(), margin);
         let host = AwsHost::new(&context, records, &config);
         let engine = Engine::new(&host, settings_of(&context, &config, job), &session.found);
-        let ended = Notify::new();
-        let work = async {
-            let worked = Box::pin(work(&engine, &host, &config, job, stack)).await;
-            ended.notify_one();
-            // The record has to say what is true, even after a failure.
-            let mut records = host.exports.records.lock().await;
-            records.record = context.record.borrow().clone();
-            match save(session, stack, &engine.log, &mut records).await {
-                Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
-                // If the work has failed too, its error came first and is the one to report.
-                Err(error) => Err(worked.err().unwrap_or(error)),
-            }
-        };
-        progress::follow(session, stack, &engine.log, &ended, Box::pin(work)).await
+        let continues = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
+        let reporter = Reporter::new(session, &engine.log, continues);
+        let worked = reporter.follow(Box::pin(work(&engine, &host, &config, job, stack))).await;
+        let waits_next = matches!(job, Job::CreateEarly(_) | Job::RollBack(_))
+            || matches!(worked, Ok(Worked::AwaitsConsumers(_)));
+        // The record has to say what is true, even after a failure.
+        let mut records = host.exports.records.lock().await;
+        records.record = context.record.borrow().clone();
+        match reporter.end(waits_next, Box::pin(save(session, stack, &engine.log, &mut records))).await {
+            Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
+            // If the work has failed too, its error came first and is the one to report.
+            Err(error) => Err(worked.err().unwrap_or(error)),
+        }
     });
     let worked = match job {
         Job::Recover => worked.await,

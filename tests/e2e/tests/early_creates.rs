@@ -75,7 +75,15 @@ fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
         let gate = hold_producer(&world, name);
         let execution =
             world.start_deploy(app(name, json!({})), json!({ "options": { "rollback": rollback } }));
-        wait_until("the consumer has started", || world.queues(&top) == 1);
+        let progress =
+            format!("runs/{}/{top}/us-east-1/progress.json", execution.rsplit(':').next().unwrap());
+        wait_until("people can see the early create", || {
+            let document = world.aws.api().get_object(world.aws.runs_bucket(), &progress).unwrap();
+            document.is_some_and(|text| {
+                serde_json::from_slice::<Value>(&text).unwrap()["ended"][0]["logicalId"] == "Q"
+            })
+        });
+        assert_eq!(world.queues(&top), 1);
         drop(gate);
         let outcome = world.aws.api().wait(&execution).unwrap();
         assert_eq!(outcome.error.as_deref(), Some("ProvisioningFailed"), "{outcome}");

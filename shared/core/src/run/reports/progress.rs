@@ -95,7 +95,6 @@ impl Progress {
             })
             .collect();
         let left = running.len() + waiting.len();
-        let newest = |steps: &[DoneStep]| steps.iter().rev().take(LISTED).rev().cloned().collect();
         Self {
             execution: execution.to_owned(),
             done: schedule.done(),
@@ -106,6 +105,16 @@ impl Progress {
             failed: newest(failed),
         }
     }
+
+    /// Puts the finished steps of an earlier invocation before those of this one.
+    pub fn keep_steps_of(&mut self, earlier: &Self) {
+        self.ended = newest(&[earlier.ended.as_slice(), &self.ended].concat());
+        self.failed = newest(&[earlier.failed.as_slice(), &self.failed].concat());
+    }
+}
+
+fn newest(steps: &[DoneStep]) -> Vec<DoneStep> {
+    steps.iter().rev().take(LISTED).rev().cloned().collect()
 }
 
 #[cfg(test)]
