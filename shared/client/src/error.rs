@@ -62,7 +62,9 @@ impl Error {
         };
         let lines = errors.iter().filter(is_other).flat_map(|(key, error)| {
             let head = format!("{key} has failed too. {}: {}", error.code, error.message);
-            std::iter::once(head).chain(diagnosis_of(error).map(|line| format!("  | {line}")))
+            let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
+            let rollback = rollback.map(|why| format!("  Its rollback has failed: {why}"));
+            std::iter::once(head).chain(diagnosis_of(error).map(|line| format!("  | {line}"))).chain(rollback)
         });
         let lines: Vec<String> = lines.collect();
         if !lines.is_empty() {
