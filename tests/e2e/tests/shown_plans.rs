@@ -140,7 +140,7 @@ fn readers_in_other_regions_are_named_and_refuse_nothing() {
     let said = run(api, &["destroy", "ReadSource", "--yes"]);
     assert!(said.progress.contains("warning: ReadFar (eu-west-1) reads"), "{}", said.progress);
     said.shows("destroyed");
-    run(api, &["status"]).shows("`Size` of ReadSource (us-east-1), which is gone");
+    run(api, &["status"]).shows("`Size` of ReadSource (us-east-1), which that stack does not publish");
     run(api, &["status", "--json"]).shows("outdatedReads");
     world.destroy("ReadFar");
 }

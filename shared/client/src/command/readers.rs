@@ -29,7 +29,7 @@ pub struct OutputRead {
     /// Whether the reader was deployed with an earlier value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
-    /// Whether the source or its output is gone.
+    /// Whether the source or its output is gone, or a first deploy has ended before it published the output.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
 }
@@ -38,7 +38,7 @@ impl OutputRead {
     /// Says what is wrong with the value that the reader has, if anything is.
     pub const fn problem(&self) -> Option<&'static str> {
         if self.missing {
-            Some("which is gone")
+            Some("which that stack does not publish")
         } else if self.stale {
             Some("and has an old value until it is deployed again")
         } else {
