@@ -27,6 +27,7 @@ function service(addStack) {
   const web = new cdk.aws_ecs_patterns.ApplicationLoadBalancedFargateService(addStack("Service"), "Web", {
     vpc,
     minHealthyPercent: 100,
+    circuitBreaker: { rollback: true },
     taskImageOptions: {
       image: ecs.ContainerImage.fromRegistry("nginx:1.27"),
       environment: { DATABASE: database.dbInstanceEndpointAddress },

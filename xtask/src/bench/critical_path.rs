@@ -230,7 +230,8 @@ impl Durations {
 
     /// A direct call needs one response of its service.
     fn of_resource(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
-        if services::creates(type_name, properties) {
+        // cdkd writes an inline policy with one direct call for each role, under another type.
+        if services::creates(type_name, properties) || type_name == "AWS::IAM::Policy" {
             let done = self.response(&service_of(type_name));
             return Ends { usable: done, done, ..Ends::default() };
         }
