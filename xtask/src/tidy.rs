@@ -67,7 +67,7 @@ fn names(entries: &Value) -> BTreeSet<&str> {
 
 /// Whether a task tells other stacks to go on. If it fails, its whole Map has to fail, or they would wait for ever.
 fn is_signal(state: &Value) -> bool {
-    state["Arguments"]["Payload"]["action"] == "signal"
+    matches!(state["Arguments"]["Payload"]["action"].as_str(), Some("signal" | "signalProducers"))
 }
 
 /// Whether a Map has the stacks of a wave. If it fails, so does the Map around it.
@@ -99,6 +99,19 @@ fn every_task_retries_what_may_pass_and_catches_the_rest() {
             assert!(state["TimeoutSeconds"].is_u64(), "{machine}, {name}: waits for ever");
         }
     }
+}
+
+/// Whether every way from a state ends in the abort of the stack. At most a rollback may come before it.
+fn leads_to_abort<'a>(scope: &'a Map<String, Value>, name: &'a str, seen: &mut BTreeSet<&'a str>) -> bool {
+    let state = &scope[name];
+    let action = &state["Arguments"]["Payload"]["action"];
+    if action == "abort" || !seen.insert(name) {
+        return true;
+    }
+    let is_on_the_way = state["Type"] == "Choice" || action == "awaitConsumers" || action == "rollBack";
+    let choices = state["Choices"].as_array().into_iter().flatten().map(|choice| &choice["Next"]);
+    let mut following = choices.chain([&state["Default"], &state["Next"]]).filter_map(Value::as_str);
+    is_on_the_way && following.all(|next| leads_to_abort(scope, next, seen))
 }
 
 #[test]
@@ -133,11 +146,16 @@ fn every_failure_under_the_lock_is_aborted() {
                     without_lock.contains(&name.as_str()) || next == "Abort all" || name == "Watch alarms"
                 } else {
                     // An iteration handles the errors of its stack and never fails, so no other stack is interrupted.
-                    let action = &scope[next]["Arguments"]["Payload"]["action"];
                     let then = scope[next]["Next"].as_str().map(|then| &scope[then]["Choices"][0]["Next"]);
                     let signals = then.and_then(Value::as_str).is_some_and(|task| is_signal(&scope[task]));
                     let told = scope[next]["Type"] == "Pass" && (scope[next]["End"] == true || signals);
-                    action == "abort" || (told && (name.starts_with("Abort ") || name.starts_with("Recover")))
+                    // What fails before the turn of a stack is tried again in that turn.
+                    let is_repeated =
+                        ["Resolve early", "Create early"].iter().any(|step| name.starts_with(step))
+                            && next.starts_with("Wait for its turn");
+                    is_repeated
+                        || leads_to_abort(scope, next, &mut BTreeSet::new())
+                        || (told && (name.starts_with("Abort ") || name.starts_with("Recover")))
                 };
                 assert!(aborts, "{machine}, {name}: a failure leads to {next}");
             }
