@@ -331,6 +331,23 @@ fn an_api_of_appsync_remains_with_its_key() {
 }
 
 #[test]
+fn a_destroy_that_dies_after_the_last_remaining_resource_still_deletes_the_stack() {
+    let world = world();
+    let name = "AdoptLastRemaining";
+    let api = json!({ "Name": "last-remaining", "AuthenticationType": "API_KEY" });
+    let resources = json!({ "Api": { "Type": "AWS::AppSync::GraphQLApi", "Properties": api } });
+    create(&world, name, &json!({ "Resources": resources }));
+    take_over(&world, name);
+    // The first update sets the deletion policy, and the second one takes the resource out.
+    let killed = world.rule(FaultRule::on("cloudformation", "UpdateStack").body(name).nth(2).kill_after());
+    let api = world.aws.api();
+    let execution = api.start_execution("cdkd-destroy", &json!({ "stacks": [name] })).unwrap();
+    assert!(killed.fires_during(&execution));
+    assert!(api.wait(&execution).unwrap().succeeded());
+    assert_eq!(settled(api, name), None);
+}
+
+#[test]
 fn a_wait_condition_remains_with_its_handle() {
     let world = world();
     let name = "AdoptWaited";

@@ -80,11 +80,13 @@ impl Provider for StackProvider<'_> {
         _since: i64,
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
-            // The delete of a remaining resource can be sent again at any time.
-            if remains::Address::parse(address.identifier).is_some() {
+            let secrets = &self.context.secrets;
+            // The delete of a remaining resource can be sent again at any time. If the resource is gone, that does
+            // not happen, so nothing else would delete its stack.
+            if let Some(place) = remains::Address::parse(address.identifier) {
+                secrets.gated(self.remaining(place).delete_empty_stack().await, |()| ())?;
                 return Ok(None);
             }
-            let secrets = &self.context.secrets;
             secrets.gated(self.stacks().find_delete(address.type_name, address.identifier).await, |found| {
                 found.map(|status| secrets.status(status))
             })

@@ -45,6 +45,12 @@ impl Found {
     fn is_busy(&self) -> bool {
         self.description["StackStatus"].as_str().is_some_and(|status| status.ends_with("_IN_PROGRESS"))
     }
+
+    fn is_empty(&self) -> bool {
+        proxy::is_proxy(&self.template)
+            && self.remains.is_empty()
+            && Proxy::of_template(&self.template).is_empty()
+    }
 }
 
 /// A call that has begun.
@@ -143,7 +149,13 @@ impl RemainingResource<'_> {
             return self.refuse(400, "MadeByMacro", "a function that belongs to it would be deleted");
         }
         self.take_out("Retain").await?;
-        self.delete_if_empty(self.wait().await?.as_ref()).await
+        self.delete_if_empty().await
+    }
+
+    /// Deletes the stack if nothing is left in it.
+    pub async fn delete_empty_stack(&self) -> ProviderResult<()> {
+        let _turn = self.turn.lock().await;
+        self.delete_if_empty().await
     }
 
     /// Refuses a new wait condition for this handle. It would have to be created in the same stack.
@@ -168,7 +180,10 @@ impl RemainingResource<'_> {
         if !has_succeeded {
             return Ok(call.progress(failure_of(self.reason().await), None));
         }
-        self.delete_if_empty(found.as_ref()).await?;
+        // The template was read after the status, so it may be that of an update that is still under way.
+        if found.as_ref().is_some_and(Found::is_empty) {
+            self.delete_empty_stack().await?;
+        }
         let attributes = match &found {
             Some(found) => Some(self.attributes(call.type_name, found).await?),
             None => None,
@@ -206,13 +221,9 @@ impl RemainingResource<'_> {
         Ok(attributes)
     }
 
-    async fn delete_if_empty(&self, found: Option<&Found>) -> ProviderResult<()> {
-        let is_empty = |found: &Found| {
-            proxy::is_proxy(&found.template)
-                && found.remains.is_empty()
-                && Proxy::of_template(&found.template).is_empty()
-        };
-        if found.is_some_and(is_empty) {
+    /// The caller must have the turn.
+    async fn delete_if_empty(&self) -> ProviderResult<()> {
+        if self.wait().await?.is_some_and(|found| found.is_empty()) {
             self.ask("DeleteStack", json!({})).await.map_err(|failure| refused(&failure, &self.doing()))?;
         }
         Ok(())
