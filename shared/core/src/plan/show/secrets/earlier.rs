@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
+use super::fetched::now_fetched;
 use super::pieces::{Pieces, has_secret};
 use crate::schema;
 use crate::value::{MASK, same};
@@ -110,6 +111,13 @@ impl EarlierSecrets {
                     self.add(text);
                 }
             }
+        }
+    }
+
+    /// Adds the values of the variables that a service is to fetch from a store of secrets from now on.
+    pub fn add_fetched(&mut self, before: &Value, after: &Value) {
+        for text in now_fetched(before, after).into_iter().flat_map(possible_secrets) {
+            self.add(text);
         }
     }
 

@@ -4,6 +4,7 @@
 //! the value before, in the comment for a pull request and in the event of the review function.
 
 mod earlier;
+mod fetched;
 mod pieces;
 #[cfg(test)]
 mod tests;
@@ -145,6 +146,7 @@ fn of_step(step: &Step) -> EarlierSecrets {
         found.compare(state.properties(), &step.desired);
         if step.phase == Phase::Apply {
             found.add_removed(state.properties(), &step.desired);
+            found.add_fetched(state.properties(), &step.desired);
         }
         // The record also has what a failed update has tried to set.
         for (name, attempted) in state.attempted() {

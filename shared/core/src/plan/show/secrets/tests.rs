@@ -64,6 +64,20 @@ fn only_what_becomes_a_secret_is_masked() {
 }
 
 #[test]
+fn a_variable_that_its_service_fetches_from_now_on_is_masked() {
+    let before = json!({ "Environment": [{ "Name": "DB", "Value": PASSWORD }, { "Name": "LEVEL", "Value": "chatty" }] });
+    for after in [
+        json!({ "Secrets": [{ "Name": "DB", "ValueFrom": "arn:secret" }] }),
+        json!({ "RuntimeEnvironmentSecrets": [{ "Name": "DB", "Value": "arn:secret" }] }),
+        json!({ "Environment": [{ "Name": "DB", "Type": "SECRETS_MANAGER", "Value": "db" }] }),
+    ] {
+        let plan = update(json!({ "Containers": [before] }), &json!({ "Containers": [after] }));
+        let shown = everything(&[view(&plan, &Around::default())]);
+        assert!(!shown.contains(PASSWORD) && shown.contains("chatty"), "{shown}");
+    }
+}
+
+#[test]
 fn a_password_that_leaves_the_template_is_masked() {
     let plan = update(
         json!({ "SecretString": PASSWORD, "Note": "old note" }),
