@@ -9,7 +9,7 @@ use cdkd_aws::store::estate::RegionReferences;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::scan::Scan;
-use cdkd_core::run::plan::{DoomedResource, RunPlan, Surroundings, Timing, Verdict, judge};
+use cdkd_core::run::plan::{DoomedResource, Paths, RunPlan, Surroundings, Timing, Verdict, judge};
 use cdkd_core::run::steps::rules::review_request;
 use cdkd_core::run::steps::watch::AlarmProblem;
 use cdkd_core::state::Record;
@@ -25,6 +25,7 @@ pub(crate) struct Survey<'v> {
     locks: Vec<(&'v RecordKey, Result<&'v Lock, &'v Error>)>,
     importers: BTreeMap<RecordKey, Result<Scan>>,
     partners: BTreeMap<RecordKey, Record>,
+    producers: Vec<(Record, Paths)>,
     in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
     alarm: Option<Result<AlarmProblem>>,
 }
@@ -67,6 +68,12 @@ impl<'v> Survey<'v> {
             let found = read::records_with(invocation, &key, Vec::new()).await?;
             survey.partners.extend(found.root.map(|record| (key, record)));
         }
+        let producers = Vec::from_iter(questions.producers);
+        let found = each(&producers, |key| read::records_and_paths(invocation, key, Vec::new())).await;
+        // If a producer cannot be read, the plan shows its ids as they are.
+        for (records, paths) in found.into_iter().flatten() {
+            survey.producers.extend(records.root.map(|record| (record, paths)));
+        }
         let doomed = Vec::from_iter(questions.doomed);
         let answers = each(&doomed, |(key, resources)| in_cloudformation(invocation, key, resources)).await;
         for ((key, _), answer) in doomed.iter().zip(answers) {
@@ -87,6 +94,7 @@ impl<'v> Survey<'v> {
             locks: self.locks.clone(),
             importers: self.importers.clone(),
             partners: self.partners.clone(),
+            producers: &self.producers,
             in_cloudformation: self.in_cloudformation.clone(),
             alarm: self.alarm.clone(),
             review: None,

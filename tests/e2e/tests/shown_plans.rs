@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use cdkd_e2e::{App, Stack, World, producer, read, setting, world};
+use cdkd_e2e::{App, QUEUE, Stack, World, import, producer, read, setting, world};
 use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};
 
@@ -183,4 +183,17 @@ fn a_stack_is_described_by_dates_and_constructs_until_it_is_no_longer_managed() 
 
     run(api, &["destroy", "Worded", "--retain-all", "--yes"])
         .shows("Worded us-east-1: no longer managed, kept in AWS");
+}
+
+#[test]
+fn a_resource_of_a_producer_outside_of_the_run_is_shown_as_its_construct() {
+    let world = world();
+    let queue = json!({ "Type": QUEUE, "Metadata": { "aws:cdk:path": "Afar/Jobs/Resource" } });
+    let output = json!({ "Value": { "Fn::GetAtt": ["Q", "Arn"] }, "Export": { "Name": "AfarJobs" } });
+    world.deploy(Stack::new("Afar", &json!({ "Resources": { "Q": queue }, "Outputs": { "Jobs": output } })));
+    world.deploy(Stack::with("Near", &json!({ "P": setting(&json!("nothing yet")) })));
+    for (name, value) in [("afar-import", import("AfarJobs")), ("afar-read", read("Afar", "Jobs", None))] {
+        let app = folder(&world, name, &Stack::with("Near", &json!({ "P": setting(&value) })).into());
+        run(world.aws.api(), &["plan", text(&app)]).shows("${Afar/Jobs.Arn}");
+    }
 }

@@ -8,6 +8,8 @@ use super::differences::Difference;
 use super::stack_view::StackView;
 use super::values::texts_in;
 use super::words::text_of;
+use crate::name::Region;
+use crate::state::Record;
 
 const HASH_LENGTH: usize = 64;
 
@@ -35,6 +37,30 @@ pub(super) fn new_assets(plan: &StackView) -> usize {
     if plan.resources.iter().any(|resource| resource.repoints) {
         return plan.assets;
     }
+    new_hashes(plan).len().saturating_sub(plan.reused_assets.unwrap_or(0)).min(plan.assets)
+}
+
+/// Notes in each view how many of the assets that its resources begin to use are in a record of the same region already.
+pub fn count_reused_assets<'r>(
+    views: &mut [StackView],
+    records: impl Iterator<Item = (&'r Region, &'r Record)>,
+) {
+    if views.iter().all(|view| view.assets == 0) {
+        return;
+    }
+    let mut in_use = BTreeSet::new();
+    for (region, record) in records {
+        let hashes = record.resources().flat_map(|(_, state)| hashes_in(Some(state.properties())));
+        in_use.extend(hashes.map(|hash| (region.as_str(), hash)));
+    }
+    for view in views {
+        let reused =
+            new_hashes(view).into_iter().filter(|hash| in_use.contains(&(view.region.as_str(), *hash)));
+        view.reused_assets = Some(reused.count()).filter(|count| *count > 0);
+    }
+}
+
+fn new_hashes(plan: &StackView) -> BTreeSet<&str> {
     let mut before = BTreeSet::new();
     let mut after = BTreeSet::new();
     let properties = plan.resources.iter().flat_map(|resource| &resource.properties);
@@ -43,7 +69,7 @@ pub(super) fn new_assets(plan: &StackView) -> usize {
         before.extend(hashes_in(property.before.as_ref()));
         after.extend(hashes_in(property.after.as_ref()));
     }
-    after.difference(&before).count().min(plan.assets)
+    &after - &before
 }
 
 #[cfg(test)]
@@ -51,7 +77,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::name::RecordKey;
     use crate::plan::show::from_json;
+    use crate::state::ResourceState;
 
     #[test]
     fn only_an_asset_that_was_not_in_use_is_new() {
@@ -67,5 +95,20 @@ mod tests {
             let plan = from_json(&json!({ "assets": 3, "resources": [resource, resource] }));
             assert_eq!(new_assets(&plan), expected, "{property}");
         }
+    }
+
+    #[test]
+    fn code_that_another_function_of_the_region_has_is_not_new() {
+        let code = json!({ "S3Key": format!("{}.zip", "a".repeat(HASH_LENGTH)) });
+        let key = RecordKey::parse("Api", "eu-west-1").unwrap();
+        let mut state = ResourceState::new("AWS::Lambda::Function", "first");
+        state.set_properties(json!({ "Code": code }));
+        let mut record = Record::new(&key);
+        record.put_resource("First", state);
+        let resource = json!({ "properties": [{ "path": "Code", "after": code }] });
+        let mut views = ["eu-west-1", "us-east-1"]
+            .map(|region| from_json(&json!({ "region": region, "assets": 1, "resources": [resource] })));
+        count_reused_assets(&mut views, [(&key.region, &record)].into_iter());
+        assert_eq!(views.each_ref().map(new_assets), [0, 1]);
     }
 }

@@ -136,6 +136,7 @@ pub fn view(plan: &Plan, around: &Around) -> StackView {
         outputs,
         exports,
         assets: around.assets,
+        reused_assets: None,
         warnings: plan.warnings.clone(),
         rights,
         moves: around.moves.clone(),

@@ -24,6 +24,7 @@ mod text;
 mod values;
 mod words;
 
+pub use assets::count_reused_assets;
 pub use build::{Around, Exported, Published, view};
 pub use differences::{Difference, differences};
 pub use identifiers::Identifiers;

@@ -31,6 +31,9 @@ pub struct StackView {
     pub exports: Vec<ExportView>,
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
+    /// How many of them resources begin to use while others have them already.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reused_assets: Option<usize>,
     pub warnings: Vec<String>,
     /// The permissions that the plan widens.
     pub rights: Vec<Right>,
@@ -48,7 +51,7 @@ pub struct StackView {
     /// The setting `Expires` with dates as its values, if it changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Difference>,
-    /// The ids and ARNs in the values of this view that belong to resources of the run.
+    /// The ids and ARNs in the values of this view that belong to resources of the run or of its producers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub identifiers: Vec<NamedIdentifier>,
     #[serde(skip_serializing_if = "Option::is_none")]

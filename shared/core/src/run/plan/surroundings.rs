@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Action, Deployment, DoomedResource, RunPlan, Work};
+use super::{Action, Deployment, DoomedResource, Paths, RunPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::references::edges::Extract;
+use crate::references::export_state::lock_of;
 use crate::references::proxy;
 use crate::references::scan::Scan;
 use crate::run::reports::destroy::{destinations, former_stacks};
@@ -37,6 +38,8 @@ pub struct Questions {
     pub proxied: BTreeMap<RecordKey, Vec<String>>,
     /// The stacks outside of the run with which a move is not finished.
     pub partners: BTreeSet<RecordKey>,
+    /// The stacks outside of the run whose resources a shown value may name.
+    pub producers: BTreeSet<RecordKey>,
     /// For each stack, resources that it deletes, and that a stack of CloudFormation with the same name must not have.
     pub doomed: BTreeMap<RecordKey, Vec<DoomedResource>>,
 }
@@ -48,6 +51,8 @@ pub struct Surroundings<'s> {
     pub locks: Vec<(&'s RecordKey, Result<&'s Lock, &'s Error>)>,
     pub importers: BTreeMap<RecordKey, Result<Scan>>,
     pub partners: BTreeMap<RecordKey, Record>,
+    /// The records of the producers that could be read, with their construct paths.
+    pub producers: &'s [(Record, Paths)],
     /// For each stack, one of its doomed resources that CloudFormation has.
     pub in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
     /// What is wrong with the alarms of the run, or why they could not be looked at.
@@ -71,6 +76,12 @@ impl RunPlan<'_> {
                     if stack.reason().leaves() {
                         let partners = destinations(key, stack.record()).into_iter();
                         questions.partners.extend(partners.filter(|partner| !self.has(partner)));
+                    }
+                    if is_shown && stack.plan().has_steps() {
+                        let imports = &stack.plan().imports;
+                        let values = imports.exports.values().chain(imports.outputs.values());
+                        let producers = values.map(|value| lock_of(&value.producer));
+                        questions.producers.extend(producers.filter(|producer| !self.has(producer)));
                     }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
                     let shows_readers = is_shown && (stack.may_delete() || stack.reason().leaves());

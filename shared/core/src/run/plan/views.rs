@@ -51,6 +51,9 @@ impl RunPlan<'_> {
             identifiers.add(stack.record(), &stack.paths);
             all_denying.extend(denying(stack.record()));
         }
+        for (record, paths) in around.producers {
+            identifiers.add(record, paths);
+        }
         let known = Rc::new(known);
         let edges = Edges::on_record(&around.records);
         let stranded = self.stranded_snapshots();
@@ -83,6 +86,10 @@ impl RunPlan<'_> {
             }
             views.push(view);
         }
+        show::count_reused_assets(
+            &mut views,
+            self.stacks.iter().map(|stack| (&stack.key().region, stack.record())),
+        );
         show::name_imports(&mut views);
         show::mask_secrets(&mut views);
         for view in &mut views {
