@@ -1,7 +1,7 @@
 //! Describes runs and plans for people.
 
 use cdkd_core::assembly::automatic_output::is_automatic;
-use cdkd_core::input::execution::{StartDeploy, StartDestroy};
+use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
 use cdkd_core::plan::Counts;
 use cdkd_core::run::reports::result::{ResultView, view};
 use cdkd_core::run::steps::finish::{Outcome, StackResult};
@@ -173,7 +173,7 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
         return format!("{:#}", rows.collect::<Value>());
     }
     let cells = |row: &RunRow| {
-        let StartDeploy { stacks, plan_id, options, started_by, .. } = view(&row.input);
+        let StartDeploy { stacks, plan_id, options, started_by, adopt, rollback_to, .. } = view(&row.input);
         let stacks = if stacks.len() > LISTED { vec![format!("{} stacks", stacks.len())] } else { stacks };
         let stacks = match plan_id {
             Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
@@ -186,6 +186,8 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
         let plans_destroy = dry_run && row.result != "destroyed";
         let operation = match row.machine.trim_start_matches("cdkd-") {
             "deploy" if options.dry_run => "plan",
+            "deploy" if adopt == Some(Adoption::Stacks(true)) => "adopt",
+            "deploy" if rollback_to.is_some() => "roll back",
             "destroy" if plans_destroy && retain_all => "plan to stop managing",
             "destroy" if plans_destroy => "plan to destroy",
             "destroy" if retain_all => "stop managing",
@@ -300,6 +302,26 @@ mod tests {
             runs(&[row], false),
             "nightly-17  2026-11-30 20:25:52 UTC  ada  plan Web  planned  1 min 0 s\n"
         );
+    }
+
+    #[test]
+    fn adoptions_and_rollbacks_are_not_called_deploys() {
+        for (input, expected) in [
+            (json!({ "stacks": ["Web"], "adopt": true }), "adopt Web"),
+            (json!({ "stacks": ["Web"], "rollbackTo": "previous" }), "roll back Web"),
+            (json!({ "stacks": ["Web"], "adopt": { "Queue": "jobs" } }), "deploy Web"),
+        ] {
+            let result = "deployed".to_owned();
+            let row = RunRow {
+                name: "run".to_owned(),
+                machine: "cdkd-deploy",
+                started: 0,
+                ended: None,
+                input,
+                result,
+            };
+            assert!(runs(&[row], false).contains(expected), "{expected}");
+        }
     }
 
     #[test]
