@@ -7,7 +7,7 @@ use cdkd_core::services::log_group_of_function;
 use cdkd_core::state::tree;
 use serde_json::json;
 
-use crate::{Client, Error, Result};
+use crate::{Client, DeployedResource, Error, Result};
 
 /// How many milliseconds an event may need until CloudWatch Logs has it.
 const DELAY: i64 = 30_000;
@@ -21,7 +21,7 @@ pub struct FunctionLogs {
 
 #[derive(Debug)]
 struct Group {
-    /// The logical id of a function that writes to it.
+    /// The name of a function that writes to it.
     function: String,
     /// The time before which all events were returned.
     since: i64,
@@ -35,27 +35,31 @@ impl FunctionLogs {
         Self { began, groups: BTreeMap::new() }
     }
 
-    /// Adds the functions of a stack and of the stacks that are nested in it.
+    /// Adds the functions of a stack and of the stacks that are nested in it, under their logical ids.
     ///
     /// # Errors
     /// Fails if a record cannot be read.
     pub async fn add_stack(&mut self, client: &Client, stack: RecordKey) -> Result<()> {
-        let mut keys = vec![stack];
-        while let Some(key) = keys.pop() {
-            let record = client.record(&key).await?;
-            keys.extend(tree::paths(&record).iter().map(|path| tree::key_of(&key, path)));
-            for (id, state) in record.resources() {
-                let name =
-                    log_group_of_function(state.resource_type(), state.physical_id(), state.properties());
-                let Some(name) = name else { continue };
-                let group = Group { function: id.to_owned(), since: self.began, returned: BTreeSet::new() };
-                self.groups.entry((key.region.clone(), name)).or_insert(group);
-            }
+        for resource in client.resources(&stack).await? {
+            let (_, logical_id) = tree::parts(&resource.logical_id);
+            self.add(&resource, logical_id);
         }
         Ok(())
     }
 
-    /// Hands each new message to `log`, with the logical id of its function.
+    /// Adds a resource under this name if it is a function.
+    pub fn add(&mut self, resource: &DeployedResource, name: &str) {
+        let state = &resource.state;
+        if let Some(group_name) =
+            log_group_of_function(state.resource_type(), state.physical_id(), state.properties())
+            && !resource.is_pending_delete
+        {
+            let group = Group { function: name.to_owned(), since: self.began, returned: BTreeSet::new() };
+            self.groups.entry((resource.stack.region.clone(), group_name)).or_insert(group);
+        }
+    }
+
+    /// Hands each new message to `log`, with the name under which its function was added.
     ///
     /// # Errors
     /// Fails if CloudWatch Logs refuses a request. The next call goes on where this one has ended.

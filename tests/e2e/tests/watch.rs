@@ -33,7 +33,7 @@ fn each_save_is_deployed_and_the_newest_wins() {
         });
         let resources = json!({
             "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust("lambda") } },
-            "Echo": { "Type": "AWS::Lambda::Function", "Properties": function },
+            "Echo": { "Type": "AWS::Lambda::Function", "Properties": function, "Metadata": { "aws:cdk:path": "Watched/Echo/Resource" } },
             "P": setting(&json!(value)),
             queue: { "Type": QUEUE },
         });
@@ -72,7 +72,7 @@ fn each_save_is_deployed_and_the_newest_wins() {
     let function = world.physical_id("Watched", "Echo");
     for word in ["first", "second"] {
         world.aws.api().invoke(&function, &json!({ "word": word })).unwrap();
-        wait_for(&format!("Echo  heard {word}"), 1);
+        wait_for(&format!("Watched/Echo  heard {word}"), 1);
     }
     assert_eq!((count("heard first"), count("synthesizing")), (1, 2), "its own files start no deploy");
 

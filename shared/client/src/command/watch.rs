@@ -96,10 +96,15 @@ struct Logs {
 impl Logs {
     async fn add(&mut self, client: Client, result: &ResultView, terminal: &Terminal) {
         for key in result.stacks.iter().map(|stack| stack.summary.key()) {
-            // A stack without resources has no record.
-            match self.functions.add_stack(&client, key).await {
-                Err(error) if !error.is(Code::StackNotFound) => self.show_failure(error, terminal),
-                _ => {}
+            match client.resources(&key).await {
+                Ok(resources) => {
+                    for resource in &resources {
+                        self.functions.add(resource, resource.name());
+                    }
+                }
+                // A stack without resources has no record.
+                Err(error) if error.is(Code::StackNotFound) => {}
+                Err(error) => self.show_failure(error, terminal),
             }
         }
         self.client = Some(client);
