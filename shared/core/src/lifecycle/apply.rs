@@ -85,8 +85,11 @@ impl<'d> Deploy<'d> {
         let failed = match engine.recover_calls(logical_id, true).await {
             Ok(End::Later) => return Ok(StepEnd::Later),
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
+                // Other steps may have used the unfinished resource. The next invocation goes through all steps again, so they
+                // get the values of the second try.
                 engine.note_early_failure(logical_id, &error);
-                None
+                engine.interrupt();
+                return Ok(StepEnd::Later);
             }
             end => end.err(),
         };

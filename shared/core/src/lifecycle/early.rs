@@ -14,7 +14,7 @@ use super::offers::Offers;
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use crate::error::{Code, Error, Result};
-use crate::plan::{self, Plan, Step};
+use crate::plan::{Plan, Step};
 use crate::protocol::call::End;
 use crate::run::steps::apply::{OtherSteps, is_raised};
 use crate::template::StackTree;
@@ -112,12 +112,8 @@ impl Deploy<'_> {
         open.iter().any(|open| open.intent.logical_id == logical_id && open.intent.at < turn)
     }
 
-    /// Whether a create has certainly failed, and no other step can have used its resource meanwhile.
+    /// Whether a create has certainly failed.
     pub(super) fn can_try_again(&self, step: &Step, error: &Error) -> bool {
-        let is_user = |other: &Step| {
-            other.needs.contains(&step.id) && plan::can_use_early(&other.type_name, &step.type_name)
-        };
-        let may_be_used = self.engine.resource(&step.id).is_some() && self.plan.applies.iter().any(is_user);
-        error.code() == Code::ProvisioningFailed && !self.engine.has_open_call(&step.id) && !may_be_used
+        error.code() == Code::ProvisioningFailed && !self.engine.has_open_call(&step.id)
     }
 }
