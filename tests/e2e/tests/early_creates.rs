@@ -2,12 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
+use std::thread;
+
 use cdkd_e2e::{
     App, Gate, PARAMETER, QUEUE, Stack, World, import, producer_of, setting, world_of_cloud_control,
 };
 use cdkd_fault_proxy::{FaultRule, When};
+use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
+use crate::command::{folder, run, text};
 use crate::turns::wait_until;
 
 /// Returns a producer whose parameter comes after its queue, and a consumer whose queue and parameter name that queue.
@@ -36,7 +40,7 @@ fn p37_only_passive_resources_start_early_and_one_that_fails_is_tried_again() {
     let world = world_of_cloud_control();
     let api = world.aws.api();
     let secret = json!({ "Name": "soon", "SecretString": "alias/before-the-producer" });
-    api.json(cdkd_test_support::Json::SecretsManager, "CreateSecret", &secret).unwrap();
+    api.json(Json::SecretsManager, "CreateSecret", &secret).unwrap();
     let more = json!({
         "Kept": { "Type": QUEUE, "DeletionPolicy": "Retain" },
         "KeptLater": { "Type": QUEUE, "DeletionPolicy": "RetainExceptOnCreate" },
@@ -99,5 +103,68 @@ fn p37_a_producer_is_rolled_back_after_its_consumer_or_stays_for_it() {
         }
         assert_eq!([world.queues(&base), world.queues(&top)], [0, 0]);
         world.check_not_on_record(&top);
+    }
+}
+
+#[test]
+fn p37_what_has_used_a_failed_early_create_gets_the_second_try() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let table = json!({
+        "KeySchema": [{ "AttributeName": "second-try", "KeyType": "HASH" }],
+        "AttributeDefinitions": [{ "AttributeName": "second-try", "AttributeType": "S" }],
+        "BillingMode": "PAY_PER_REQUEST",
+    });
+    let more = json!({
+        "Table": { "Type": "AWS::DynamoDB::Table", "Properties": table },
+        "TableName": setting(&json!({ "Ref": "Table" })),
+    });
+    world.fault(&json!({
+        "type": "AWS::DynamoDB::Table", "operation": "CREATE", "match": "second-try", "mode": "event", "after": true, "delay": 20,
+        "error": { "HandlerErrorCode": "GeneralServiceException", "StatusMessage": "not yet" },
+    }));
+    let gate = hold_producer(&world, "Used");
+    let execution = world.start_deploy(app("Used", more), json!({}));
+    wait_until("the table has begun", || world.hits("second-try") == 1);
+    drop(gate);
+    let outcome = api.wait(&execution).unwrap();
+    assert!(outcome.succeeded(), "{outcome}");
+
+    let parameter = json!({ "Name": world.physical_id("UsedTop", "TableName") });
+    let parameter = api.json(Json::Ssm, "GetParameter", &parameter).unwrap();
+    let listed = api.json(Json::DynamoDb, "ListTables", &json!({})).unwrap();
+    let mut tables = listed["TableNames"].as_array().unwrap().clone();
+    tables.retain(|name| name.as_str().unwrap().starts_with("UsedTop"));
+    assert_eq!(tables, [parameter["Parameter"]["Value"].clone()]);
+}
+
+#[test]
+fn a_stopped_first_deploy_is_destroyed_with_the_stack_that_has_not_begun() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let _without_events = world.quiet();
+    for (name, stays_locked) in [("Halted", true), ("Unlocked", false)] {
+        let top = format!("{name}Top");
+        let gate = hold_producer(&world, name);
+        let execution = world.start_deploy(app(name, json!({})), json!({ "noEarlyCreates": true }));
+        gate.wait();
+        api.stop_execution(&execution).unwrap();
+        drop(gate);
+
+        // The command has selected both stacks when its run begins to look for them.
+        let listing = Gate::new(&world, FaultRule::on("s3", "ListObjectsV2"), When::Before);
+        let assembly = folder(&world, name, &app(name, json!({})));
+        thread::scope(|scope| {
+            let destroy = scope.spawn(|| run(api, &["destroy", "--app", text(&assembly), "--all", "--yes"]));
+            listing.wait();
+            if !stays_locked {
+                api.delete_object(world.aws.state_bucket(), &format!("cdkd/{top}/us-east-1/lock.json"))
+                    .unwrap();
+            }
+            drop(listing);
+            destroy.join().unwrap().shows("destroyed");
+        });
+        assert_eq!(world.queues(&format!("{name}Base")), 0);
+        assert_eq!(world.record_in(&top, "us-east-1"), None);
     }
 }

@@ -446,6 +446,11 @@ async fn find(
     if regions.is_empty() {
         regions.extend(invocation.state.records().regions_with_journal(name).await?);
     }
+    // A first deploy that was stopped before the turn of a stack has left only its lock.
+    if regions.is_empty() {
+        let locked = estate.locks.iter().filter(|(key, _)| key.stack == *name);
+        regions.extend(locked.map(|(key, _)| key.region.clone()));
+    }
     if let Some(region) = asked {
         regions.retain(|known| known == region);
     }

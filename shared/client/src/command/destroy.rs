@@ -121,9 +121,24 @@ impl Destroy {
             }
         }
         for (run, resources) in &runs {
-            Box::pin(run.destroy(&client, resources, output, terminal)).await?;
+            match Box::pin(run.destroy(&client, resources, output, terminal)).await {
+                // A stack that had only the lock of a stopped run may have gone since a pattern selected it.
+                Err(error) if error.is(Code::StackNotFound) && run.stacks != self.stacks => {
+                    let rest = run.without_missing_stacks(&client).await?.ok_or(error)?;
+                    Box::pin(rest.destroy(&client, resources, output, terminal)).await?;
+                }
+                ended => ended?,
+            }
         }
         Ok(())
+    }
+
+    /// Returns the destroy of those stacks that still exist, if any does.
+    async fn without_missing_stacks(&self, client: &Client) -> Result<Option<Self>> {
+        let deployed = client.stacks().await?;
+        let mut rest = self.clone();
+        rest.stacks.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
+        Ok((!rest.stacks.is_empty()).then_some(rest))
     }
 
     /// Reads the resources if their names are needed, and replaces the construct paths among those to retain.
