@@ -18,6 +18,7 @@ mod bootstrap;
 mod bounds;
 mod cdk_edits;
 mod cdk_users;
+mod changed_secrets;
 mod code_updates;
 mod command;
 mod custom;

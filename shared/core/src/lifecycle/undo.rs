@@ -281,6 +281,9 @@ impl Engine<'_> {
     /// Updates a resource to what its state said before the run.
     async fn restore(&self, id: &str, before: &ResourceState) -> Result<StepEnd> {
         let Some(now) = self.resource(id) else { return Ok(StepEnd::Unchanged) };
+        if would_generate_again(before, &now) {
+            return Ok(StepEnd::Unchanged);
+        }
         // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
         if before.resource_type() != NESTED {
             let Some(now) = self.confirm(&RecordedResource::live(id, &now)).await? else {
@@ -299,7 +302,14 @@ impl Engine<'_> {
             if !now.may_deviate() {
                 state.clear_deviations();
             }
-            state.set_attributes(now.attributes());
+            let mut attributes = now.attributes();
+            if schema::is_custom(now.resource_type()) {
+                // Many handlers return their data only for a create, and the earlier template still needs it.
+                for (name, value) in before.attributes() {
+                    attributes.entry(name).or_insert(value);
+                }
+            }
+            state.set_attributes(attributes);
             state.set_answered_as(&now);
             state.change_own(|own| {
                 own.parts.clone_from(&now.own().parts);
@@ -369,6 +379,9 @@ impl Engine<'_> {
                 now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
             {
                 format!("keeps the values of {}, which no update can remove", serde_json::json!(kept))
+            } else if would_generate_again(before, &now) {
+                "keeps its new value; Secrets Manager has the earlier one as the version `AWSPREVIOUS`"
+                    .to_owned()
             } else if is_other
                 && !choose(Subject::Existing(&now)).is_opaque()
                 && !schema::is_expanded(now.resource_type())
@@ -385,6 +398,12 @@ impl Engine<'_> {
         let error = Error::new(Code::ProvisioningFailed, format!("`{id}` ({}) {difference}", step.type_name));
         Some(error.hint("deploy the template that you want").detail("logicalId", id))
     }
+}
+
+/// Whether the undo of an update would generate a third value for a secret, and so push the first one out of the versions that AWS
+/// keeps.
+fn would_generate_again(before: &ResourceState, now: &ResourceState) -> bool {
+    plan::changed_generator(now.resource_type(), now.properties(), before.properties()).is_some()
 }
 
 /// Returns the resource state with which a resource waited for its delete before the run.

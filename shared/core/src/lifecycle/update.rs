@@ -19,6 +19,7 @@ impl Target<'_> {
     /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
         let mut patch = plan::patch(&self.schema, &self.before(state), &self.desired);
+        plan::refresh_secrets(&self.schema, &self.node(), &mut patch);
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
             let name = schema::patched(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {

@@ -29,6 +29,7 @@ mod removed;
 mod replacement;
 pub mod restoration;
 pub(crate) mod rights;
+mod rotation;
 pub mod show;
 pub mod snapshots;
 mod tags;
@@ -65,6 +66,7 @@ pub use replacement::{
     PropertyChange, RequiredChange, check_identity, fixed_identity, is_deleted_first, replacement_policy,
 };
 pub use rights::denying;
+pub use rotation::{changed_generator, refresh_secrets};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};

@@ -197,6 +197,8 @@ pub struct TypeFacts {
     pub not_sent_again: &'static [&'static str],
     /// Write-only properties that AWS carries out whenever it gets them.
     pub carried_out_again: &'static [&'static str],
+    /// The property at whose every change AWS generates another value for a secret.
+    pub generator: Option<&'static str>,
     /// Whether an update needs even those write-only properties again that may replace the resource.
     pub needs_write_only_again: bool,
     /// For a definition that has several forms, how the names of their properties begin, and the property in
@@ -326,6 +328,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     drop_refused_echoes: None,
     not_sent_again: &[],
     carried_out_again: &[],
+    generator: None,
     needs_write_only_again: false,
     definition: None,
     shared_lists: &[],

@@ -46,6 +46,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // AWS would generate another password, or take back one that was rotated since (AWS CloudFormation
         // Template Reference, `AWS::SecretsManager::Secret`).
         carried_out_again: &["GenerateSecretString", "SecretString"],
+        generator: Some("GenerateSecretString"),
         ..ORDINARY
     },
     TypeFacts { name: "AWS::WAFv2::WebACL", tool_id: Some(ToolId::Whole(web_acl_identifier)), ..ORDINARY },

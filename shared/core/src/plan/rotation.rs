@@ -1,0 +1,49 @@
+//! What an update means for secrets whose values have changed, or that it changes.
+
+use serde_json::{Value, json};
+
+use super::diff::pointer;
+use super::{Operation, Step};
+use crate::resource_types::facts;
+use crate::schema::{self, TypeSchema, does_harm_again};
+use crate::value::Node;
+
+/// Adds to a patch the unchanged properties with references to secrets, which may have been rotated. CloudFormation resolves them
+/// whenever any property of the resource changes (AWS CloudFormation User Guide, "Get a secret or secret value from Secrets Manager").
+pub fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Value>) {
+    let Node::Map(properties) = desired else { return };
+    let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+    let is_sent_apart = |name: &String| facts(&schema.type_name).not_sent_again.contains(&name.as_str());
+    // New code alone leaves the settings of a function as they are.
+    if patched.iter().all(is_sent_apart) {
+        return;
+    }
+    for (name, value) in properties {
+        let has_reference = value.secrets().iter().any(|secret| secret.minted.is_none());
+        // A new value there could replace the resource, which the plan has not shown.
+        let is_fixed =
+            schema.create_only.iter().chain(&schema.conditional_create_only).any(|path| path.top() == name);
+        let is_harmless = !is_fixed && !is_sent_apart(name) && !does_harm_again(schema, name);
+        if has_reference && is_harmless && !patched.contains(name) {
+            patch.push(json!({ "op": "add", "path": pointer(name), "value": value.preview() }));
+        }
+    }
+}
+
+/// Returns the property whose change makes AWS generate another value for a secret.
+pub fn changed_generator(type_name: &str, before: &Value, desired: &Value) -> Option<&'static str> {
+    let name = facts(type_name).generator?;
+    (!schema::same(&before[name], desired.get(name)?)).then_some(name)
+}
+
+pub(super) fn warning_about_new_value(step: &Step) -> Option<String> {
+    let before = step.before.as_ref()?;
+    let name = changed_generator(&step.type_name, before.properties(), &step.desired)?;
+    (step.operation == Operation::Update).then(|| {
+        format!(
+            "AWS generates another value for `{}`, because {name} changes; what has the present value does not follow, and no \
+             rollback brings it back",
+            step.id
+        )
+    })
+}

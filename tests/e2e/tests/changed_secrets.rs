@@ -1,0 +1,67 @@
+//! Secrets whose values change between deploys, or through one.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{PARAMETER, Stack, says, setting, world, world_of_cloud_control};
+use cdkd_test_support::Json;
+use serde_json::json;
+
+use crate::command::{folder, run, text};
+
+#[test]
+fn a_rotated_secret_arrives_with_the_update_of_another_property() {
+    let world = world();
+    let api = world.aws.api();
+    let app = |description: &str| {
+        let mut parameter = setting(&json!("{{resolve:secretsmanager:turning}}"));
+        parameter["Properties"]["Description"] = json!(description);
+        Stack::with("Turning", &json!({ "P": parameter }))
+    };
+    api.json(
+        Json::SecretsManager,
+        "CreateSecret",
+        &json!({ "Name": "turning", "SecretString": "before-the-turn" }),
+    )
+    .unwrap();
+    world.deploy(app("one"));
+    api.json(
+        Json::SecretsManager,
+        "PutSecretValue",
+        &json!({ "SecretId": "turning", "SecretString": "after-the-turn" }),
+    )
+    .unwrap();
+    assert_eq!(world.deploy(app("one")).word(), "unchanged");
+    world.deploy(app("two"));
+    assert_eq!(world.held("Turning"), "after-the-turn");
+    assert_eq!(world.find("-the-turn"), [""; 0]);
+}
+
+#[test]
+fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let app = |length: u32| {
+        let properties =
+            json!({ "Name": "regenerated", "GenerateSecretString": { "PasswordLength": length } });
+        let mut last = setting(&json!(format!("length {length}")));
+        last["DependsOn"] = json!("S");
+        Stack::with(
+            "Regenerated",
+            &json!({ "S": { "Type": "AWS::SecretsManager::Secret", "Properties": properties }, "P": last }),
+        )
+    };
+    let value = |stage: &str| {
+        let request = json!({ "SecretId": "regenerated", "VersionStage": stage });
+        api.json(Json::SecretsManager, "GetSecretValue", &request).unwrap()["SecretString"].take()
+    };
+    world.deploy(app(20));
+    let first = value("AWSCURRENT");
+    let changed = folder(&world, "regenerated", &app(30).into());
+    run(api, &["plan", text(&changed)]).shows("AWS generates another value");
+
+    world.fail(PARAMETER, "UPDATE", "length 30");
+    let cause = world.try_deploy(app(30)).refused("ProvisioningFailed");
+    says(&cause["details"]["rollback"], &["AWSPREVIOUS"]);
+    assert_eq!(value("AWSPREVIOUS"), first);
+    assert_eq!(world.held("Regenerated"), "length 20");
+}
