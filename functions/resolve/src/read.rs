@@ -165,7 +165,7 @@ fn with_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> F
     FoundRecords { root, nested }
 }
 
-/// Refuses a new nested stack if a retained one of the same name is still on record, with its resources.
+/// Refuses a new nested stack if one of the same name is still on record. Earlier versions of cdkd leave the record of a retained one.
 async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) -> Result<()> {
     if new.is_empty() {
         return Ok(());
@@ -177,7 +177,10 @@ async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) ->
             Code::InvalidTemplate,
             format!("the record of {record} already exists, from a retained nested stack of that name"),
         )
-        .hint("give the nested stack another logical id; what was retained stays as it is")
+        .hint(format!(
+            "give the nested stack another logical id, or delete `{}` from the state bucket; what was retained stays in AWS",
+            record.state(&invocation.settings.prefix)
+        ))
         .detail("stack", key.stack.as_str())
     });
     Error::all(errors.collect())

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::command::run;
 use crate::lifecycle::resources::table;
+use crate::nested::nested;
 
 pub fn queue() -> Value {
     json!({ "Type": QUEUE })
@@ -390,4 +391,24 @@ fn a_pruned_stack_comes_back_with_its_expiry() {
 
     run(world.aws.api(), &["rollback", "--app-name", "restored-brief", "--yes"]).shows("deployed");
     assert_eq!(end(), before);
+}
+
+#[test]
+fn a_retained_nested_stack_returns_with_its_data_and_blocks_nothing() {
+    let world = world();
+    let child = json!({ "Resources": { "Q": queue() } }).to_string();
+    let with_child = || {
+        let resources = json!({ "Child": retained(nested("child.json", &json!({}))) });
+        App::from(stack("RestoredNest", &json!("x"), &resources)).file("child.json", child.as_bytes())
+    };
+    world.deploy(with_child());
+    let url = mark(&world, "RestoredNest~Child", "Q");
+    world.deploy(stack("RestoredNest", &json!("x"), &json!({})));
+    run(world.aws.api(), &["rollback", "RestoredNest", "--yes"]).shows("deployed");
+    assert!(has_marker(&world, "RestoredNest~Child", "Q", &url));
+
+    world.destroy("RestoredNest");
+    world.check_not_on_record("RestoredNest~Child");
+    world.deploy(with_child());
+    assert!(world.queue_lives(&url));
 }

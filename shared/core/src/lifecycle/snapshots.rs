@@ -107,7 +107,7 @@ impl Engine<'_> {
             let mut deletes = plan::deletes_in(tree, &self.record())?;
             retirement::keep_as_planned(&mut deletes, plan);
             if let Some(restoration) = options.restoration {
-                restoration.spare(&mut deletes, &self.record());
+                restoration.spare(&mut deletes);
             }
             Ok::<_, crate::Error>(deletes)
         };

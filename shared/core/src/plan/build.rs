@@ -107,6 +107,7 @@ pub fn build_restoring(
                 doubts.extend(planned_values.met.get().map(|doubt| (id.clone(), doubt)));
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(warning_about_kept_values(&step));
+                warnings.extend(super::rotation::warning_about_new_value(&step));
                 warnings.extend(super::adopt::warning_of_replacement(&step));
                 applies.push(step);
             }
@@ -133,8 +134,8 @@ pub fn build_restoring(
     if let Some(restoration) = restoration {
         cancel_deletes(&applies, &mut deletes);
         warnings.extend(restoration.warnings_of_retained(applies.iter().chain(&deletes)));
-        warnings.extend(restoration.spare(&mut applies, record));
-        warnings.extend(restoration.spare(&mut deletes, record));
+        warnings.extend(restoration.spare(&mut applies));
+        warnings.extend(restoration.spare(&mut deletes));
         warnings.extend(restoration.warnings_of_successors(&applies, record));
     }
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));

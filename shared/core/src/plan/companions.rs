@@ -2,8 +2,7 @@
 
 use super::{Operation, Step};
 use crate::resource_types::{OnDelete, companion};
-use crate::state::tree::is_inside;
-use crate::state::{Record, ResourceState};
+use crate::state::ResourceState;
 
 /// Returns what the delete of a resource state does to the data of another resource.
 pub fn on_delete(state: &ResourceState) -> OnDelete {
@@ -20,18 +19,11 @@ pub fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
 }
 
 /// Takes companions off the record without a call, if their handlers would remove the data of a resource that stays.
-pub(super) fn spare_what_stays(deletes: &mut [Step], record: &Record) {
+pub(super) fn spare_what_stays(deletes: &mut [Step]) {
     let is_spared = |state: &ResourceState| {
         let of_target = |step: &&Step| step.before.as_ref().is_some_and(|target| works_on(state, target));
         let is_deleted = || deletes.iter().filter(of_target).any(|step| step.operation == Operation::Delete);
-        // The resources of a retained nested stack have no steps.
-        let is_retained = |id: &str| {
-            deletes.iter().any(|step| step.operation == Operation::Retain && is_inside(id, &step.logical_id))
-        };
-        let leaves_stack = || {
-            deletes.iter().any(|step| of_target(&step))
-                || record.resources().any(|(id, target)| works_on(state, target) && is_retained(id))
-        };
+        let leaves_stack = || deletes.iter().any(|step| of_target(&step));
         match on_delete(state) {
             OnDelete::KeepsData => false,
             OnDelete::EmptiesForDelete => !is_deleted(),

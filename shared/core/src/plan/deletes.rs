@@ -14,7 +14,7 @@ use crate::provider::{Subject, choose, schema_of};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
-use crate::state::tree::{key_of, parts};
+use crate::state::tree::{ancestors, key_of, parts};
 use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
 
@@ -41,7 +41,7 @@ pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Res
 pub struct Retained<'r> {
     /// The logical ids of some of them. They may be in nested stacks.
     pub listed: &'r [LogicalId],
-    /// Whether all stay there. Then also nested stacks leave the record.
+    /// Whether all stay there.
     pub all: bool,
 }
 
@@ -65,12 +65,13 @@ pub(super) fn deletes_but(
         }
         gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.state));
     }
+    let is_listed =
+        |logical_id: &str| retained.listed.iter().any(|kept| kept.as_str() == parts(logical_id).1);
+    let is_retained_stack =
+        |path: &str| gone.get(path).is_some_and(|(_, state)| is_listed(path) || !is_deleted(state));
     let is_kept = |logical_id: &str| {
-        retained.all || retained.listed.iter().any(|kept| kept.as_str() == parts(logical_id).1)
+        retained.all || is_listed(logical_id) || ancestors(logical_id).any(is_retained_stack)
     };
-    if !retained.all {
-        nested::keep_retained(&mut gone, |id, state| is_kept(id) || !is_deleted(state));
-    }
     let needs = Some(nested::before_delete(record, &gone, true));
     let needs = needs.filter(|needs| dependencies_first(needs).is_ok());
     let needs = needs.unwrap_or_else(|| nested::before_delete(record, &gone, false));
@@ -123,7 +124,7 @@ pub(super) fn deletes_but(
             policy: Some(policy),
         });
     }
-    companions::spare_what_stays(&mut steps, record);
+    companions::spare_what_stays(&mut steps);
     Ok(steps)
 }
 

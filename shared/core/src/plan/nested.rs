@@ -109,19 +109,6 @@ impl Planner<'_> {
     }
 }
 
-/// Removes the resources of retained nested stacks from `gone`, because such a stack keeps its own record.
-pub(super) fn keep_retained(
-    gone: &mut IndexMap<String, (String, ResourceState)>,
-    stays: impl Fn(&str, &ResourceState) -> bool,
-) {
-    let kept: Vec<String> = gone
-        .iter()
-        .filter(|(id, (_, state))| state.resource_type() == NESTED && stays(id, state))
-        .map(|(id, _)| id.clone())
-        .collect();
-    gone.retain(|_, (id, _)| !kept.iter().any(|path| is_inside(id, path)));
-}
-
 /// Returns for each resource in `gone` those that are deleted after it, because it was built on them. The
 /// resources in a nested stack are deleted before its state. What was built on the nested stack is deleted
 /// before all of these, and what the nested stack was built on is deleted after all of them.
@@ -443,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retained_nested_stack_leaves_alone_its_own_record() {
+    fn a_retained_nested_stack_retains_all_that_is_in_it() {
         let case = Case::new().deployed();
         let ids = |retain: &[&str], record: &Record| -> Vec<String> {
             let retain: Vec<LogicalId> = retain.iter().map(|id| id.parse().unwrap()).collect();
@@ -455,7 +442,8 @@ mod tests {
         assert_eq!(all.len(), 8);
         let kept = ids(&["Child"], &case.record);
         assert!(
-            kept.contains(&"retain Child".to_owned()) && !kept.iter().any(|id| id.contains('~')),
+            kept.contains(&"retain Child".to_owned())
+                && kept.iter().all(|step| step.starts_with("retain") == step.contains(" Child")),
             "{kept:?}"
         );
         let mut record = case.record.clone();
@@ -464,7 +452,7 @@ mod tests {
         record.put_resource("Child~Grand", state);
         let kept = ids(&[], &record);
         assert!(kept.contains(&"retain Child~Grand".to_owned()), "{kept:?}");
-        assert!(!kept.iter().any(|id| id.ends_with("Topic")), "{kept:?}");
+        assert!(kept.contains(&"retain Child~Grand~Topic".to_owned()), "{kept:?}");
         // Pending deletes in a nested stack are planned as well.
         record.add_pending_delete(&PendingDelete {
             logical_id: "Child~Queue".into(),

@@ -157,7 +157,7 @@ impl Restoration {
     }
 
     /// Lets the steps leave in AWS what the rollback may not delete. Returns a warning for each resource that certainly stays.
-    pub fn spare(&self, steps: &mut [Step], record: &Record) -> Vec<String> {
+    pub fn spare(&self, steps: &mut [Step]) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
             let Some(state) = &step.before else { continue };
@@ -173,7 +173,7 @@ impl Restoration {
             }
         }
         if !warnings.is_empty() {
-            companions::spare_what_stays(steps, record);
+            companions::spare_what_stays(steps);
         }
         warnings
     }

@@ -162,7 +162,7 @@ impl StackRecords {
         if differs {
             writes.push(Write { path: String::new(), record: Some(root) });
         }
-        // A nested stack that was retained keeps its record. Only an empty record is deleted.
+        // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
         let gone = inner.into_iter().filter(|path| {
             !reachable.contains(path)
                 && self.record.resource(path).is_none()
