@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::identity::identities;
 use crate::schedule::reachable;
-use crate::schema::is_expanded;
+use crate::schema::{is_custom, is_expanded};
 use crate::state::{PendingDelete, Record, ResourceState};
 
 /// A step of a rollback.
@@ -29,6 +29,11 @@ pub enum Undo {
 }
 
 impl Undo {
+    /// Whether the step comes after the restores of the resources on which its own depends.
+    fn comes_late(&self) -> bool {
+        matches!(self, Undo::Restore { before, has_failed, .. } if *has_failed || is_custom(before.resource_type()))
+    }
+
     pub fn logical_id(&self) -> &str {
         match self {
             Undo::Delete { logical_id, .. }
@@ -82,9 +87,9 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
 
 /// Returns for each step the ones for which it waits. `dependents` returns what depends on a resource.
 ///
-/// Dependents are undone first, because the resource may be in use until then. But what could not be updated can often be
-/// restored only after the resources on which it depends: the old code of a handler, or the old permissions of a role. So the
-/// restore of such a resource comes after theirs, and they do not wait for it.
+/// Dependents are undone first, because the resource may be in use until then. But a custom resource, and what could not be
+/// updated, can often be restored only after the resources on which it depends: the old code of a handler,
+/// or the old permissions of a role. So the restore of such a resource comes after theirs, and they do not wait for it.
 pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Vec<String>> {
     // Each call of `dependents` goes through all steps of the plan.
     let known: RefCell<BTreeMap<String, Vec<String>>> = RefCell::default();
@@ -92,7 +97,7 @@ pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Ve
         known.borrow_mut().entry(id.to_owned()).or_insert_with(|| dependents(id)).clone()
     };
     let position = |id: &str| steps.iter().position(|step| step.logical_id() == id);
-    let has_failed = |at: usize| matches!(steps.get(at), Some(Undo::Restore { has_failed: true, .. }));
+    let is_late = |at: usize| steps.get(at).is_some_and(Undo::comes_late);
     let is_changed_back = |at: usize| matches!(steps.get(at), Some(Undo::Restore { .. } | Undo::Note { .. }));
     let direct = |at: usize| -> BTreeSet<usize> {
         let id = steps.get(at).map(Undo::logical_id).unwrap_or_default();
@@ -100,21 +105,21 @@ pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Ve
     };
     let mut waits: Vec<BTreeSet<usize>> = (0..steps.len()).map(direct).collect();
     for (at, others) in waits.iter_mut().enumerate().filter(|(at, _)| is_changed_back(*at)) {
-        others.retain(|other| !has_failed(*other) || has_failed(at));
+        others.retain(|other| !is_late(*other) || is_late(at));
     }
-    let any_has_failed = (0..steps.len()).any(has_failed);
+    let any_is_late = (0..steps.len()).any(is_late);
     let others =
-        steps.iter().enumerate().filter(|(at, _)| any_has_failed && is_changed_back(*at) && !has_failed(*at));
+        steps.iter().enumerate().filter(|(at, _)| any_is_late && is_changed_back(*at) && !is_late(*at));
     for (at, step) in others {
         // The handler of a custom resource may need the resource only through others.
         let needing = reachable(dependents(step.logical_id()), |id| dependents(id));
-        for failed in (0..steps.len()).filter(|other| has_failed(*other)) {
-            let needs_it = steps.get(failed).is_some_and(|step| needing.contains(step.logical_id()));
-            // Something else that has to be undone first may wait for the failed one.
+        for late in (0..steps.len()).filter(|other| is_late(*other)) {
+            let needs_it = steps.get(late).is_some_and(|step| needing.contains(step.logical_id()));
+            // Something else that has to be undone first may wait for the late one.
             if needs_it
                 && !reachable([at], |at| waits.get(*at).into_iter().flatten().copied().collect())
-                    .contains(&failed)
-                && let Some(others) = waits.get_mut(failed)
+                    .contains(&late)
+                && let Some(others) = waits.get_mut(late)
             {
                 others.insert(at);
             }
@@ -197,14 +202,19 @@ mod tests {
 
     #[test]
     fn what_could_not_be_updated_is_restored_after_what_it_needs() {
-        let resource_state = || ResourceState::new("Custom::Thing", "t");
+        let resource_state = || ResourceState::new("AWS::Test::Thing", "t");
+        let custom = Undo::Restore {
+            logical_id: "Thing".into(),
+            before: ResourceState::new("Custom::Thing", "t"),
+            has_failed: false,
+        };
         let restore = |id: &str, has_failed: bool| Undo::Restore {
             logical_id: id.into(),
             before: resource_state(),
             has_failed,
         };
         let delete = |id: &str| Undo::Delete { logical_id: id.into(), state: resource_state() };
-        // `ResourceIdentity` could not be updated. It depends on all others, and `New` also on `Code`, which needs `Policy`.
+        // `Thing` could not be updated. It depends on all others, and `New` also on `Code`, which needs `Policy`.
         let dependents = |id: &str| -> Vec<String> {
             let all: &[&str] = match id {
                 "Thing" => &[],
@@ -216,13 +226,14 @@ mod tests {
         };
         for (steps, waits) in [
             (vec![restore("Thing", true), restore("Code", false)], vec![vec!["Code"], vec![]]),
+            (vec![custom, restore("Policy", false)], vec![vec!["Policy"], vec![]]),
             (vec![restore("Thing", false), restore("Code", false)], vec![vec![], vec!["Thing"]]),
             (
                 vec![restore("Thing", true), restore("Code", false), restore("Policy", false)],
                 vec![vec!["Code", "Policy"], vec![], vec!["Code"]],
             ),
             (vec![restore("Thing", true), delete("Other")], vec![vec![], vec!["Thing"]]),
-            // `Code` cannot be restored before `New` is deleted, which `ResourceIdentity` may use.
+            // `Code` cannot be restored before `New` is deleted, which `Thing` may use.
             (
                 vec![restore("Thing", true), delete("New"), restore("Code", false)],
                 vec![vec![], vec!["Thing"], vec!["New"]],
