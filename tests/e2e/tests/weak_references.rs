@@ -239,3 +239,25 @@ fn a_dependent_stack_goes_first_in_a_destroy_and_in_a_prune_even_behind_one_that
         assert_eq!(world.queues(&base), 0);
     }
 }
+
+#[test]
+fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let app = |queue: &str| {
+        let mut published = setting(&json!({ "Ref": "Q" }));
+        published["Properties"]["Name"] = json!("/handed/queue");
+        let queue = json!({ "Type": QUEUE, "Properties": { "QueueName": queue } });
+        let user = setting(&json!("{{resolve:ssm:/handed/queue}}"));
+        App::from([
+            Stack::with("HandedBase", &json!({ "Q": queue, "Published": published })),
+            Stack::with("HandedTop", &json!({ "P": user })).after(&["HandedBase"]),
+        ])
+    };
+    world.deploy(app("handed-first"));
+    let first = world.held("HandedTop");
+    world.fail(cdkd_e2e::PARAMETER, "UPDATE", "HandedTop");
+    world.try_deploy(app("handed-second")).refused("ProvisioningFailed");
+    assert!(world.held("HandedTop") == first && world.queue_lives(&first));
+    world.deploy(app("handed-second"));
+    assert!(world.queue_lives(&world.held("HandedTop")) && !world.queue_lives(&first));
+}

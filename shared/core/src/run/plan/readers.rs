@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::{Action, Deployment, RunPlan, StackPlan, Surroundings};
 use crate::error::{Code, Error, Result};
+use crate::json;
 use crate::name::RecordKey;
 use crate::plan::show::{self, ReaderEffect};
 use crate::plan::{Operation, Step};
@@ -180,6 +181,14 @@ impl Deployment {
         self.planned.plan.has_steps() && (is_unknown || may_change || !is_current)
     }
 
+    /// Whether a resource that the plan may change names one that goes. It may have the name from an SSM parameter, or as a literal.
+    fn has_used(&self, losses: &Losses) -> bool {
+        let states = self.planned.plan.steps().filter_map(|step| step.before.as_ref());
+        states
+            .flat_map(|state| json::strings(state.properties()))
+            .any(|text| losses.are_named_by(&text.into()))
+    }
+
     fn deletes_custom_resource(&self) -> bool {
         self.planned
             .plan
@@ -213,10 +222,12 @@ impl RunPlan<'_> {
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
+        let losses = self.losses(|other| other.key() == key);
+        // The handler of a custom resource may be in any stack on which that depends.
+        let needs_it = |other: &Deployment| other.deletes_custom_resource() || other.has_used(&losses);
         self.deployments().any(|other| {
-            // The handler of a custom resource may be in any stack on which that depends.
             readers.contains(other.stack.key()) && other.gives_up_values()
-                || dependents.contains(other.stack.key()) && other.deletes_custom_resource()
+                || dependents.contains(other.stack.key()) && needs_it(other)
         })
     }
 
