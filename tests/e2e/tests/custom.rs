@@ -464,3 +464,24 @@ def handler(event, context):
     let said = run(api, &["deploy", text(&app)]).refuses("see the log");
     assert!(said.contains("rolled back") && !said.contains("  | "), "{said}");
 }
+
+#[test]
+fn a_failed_update_names_its_new_id_and_keeps_the_data_of_the_create() {
+    let world = world_with_time_limit(TIME_LIMIT);
+    let handler = Handler::new(&world, "custom-terse", |event| {
+        Some(match (event["RequestType"].as_str(), event["ResourceProperties"]["Size"].as_str()) {
+            (Some("Create"), _) => success(event, "first", &json!({ "Data": { "Out": "made" } })),
+            (_, Some("2")) => success(event, "second", &json!({ "Status": "FAILED", "Reason": "too large" })),
+            _ => success(event, "first", &json!({})),
+        })
+    });
+    let app = |size: u32| {
+        let thing =
+            json!({ "Type": "Custom::Thing", "Properties": { "ServiceToken": handler.token, "Size": size } });
+        Stack::with("Terse", &json!({ "Thing": thing, "Out": shown("/terse/out", &att("Thing", "Out")) }))
+    };
+    world.deploy(app(1));
+    says(&world.try_deploy(app(2)).refused("ProvisioningFailed"), &["may have left `second`"]);
+    world.deploy(app(1));
+    assert_eq!(given(&world, "/terse/out"), "made");
+}

@@ -478,7 +478,15 @@ impl Carry {
             changes.extend(failed_update(&self.intent));
             changes.extend(self.intent.otherwise.iter().cloned());
         }
-        let error = failed_call(&self.budget.key, *operation, logical_id, type_name, code, message);
+        let mut error = failed_call(&self.budget.key, *operation, logical_id, type_name, code, message);
+        // Nothing proves that the handler has made what it names, so that is not deleted.
+        if let Some(other) = named.filter(|named| self.intent.identifier.as_deref() != Some(named))
+            && *operation == Operation::Update
+            && schema::is_custom(type_name)
+        {
+            let message = format!("{}; its handler may have left `{other}`", error.message());
+            error = error.with_message(message);
+        }
         let entries =
             self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
         self.on(Carrying::Failing { error, left: left.map(Box::new) }, Effect::Append(entries))

@@ -239,7 +239,7 @@ pub(crate) fn failed_call(
             "empty it and run the same command again, or keep it with `cdkdctl destroy STACK --retain ID` or `RemovalPolicy.RETAIN`"
         }
         "AlreadyExists" => {
-            "a resource with that name exists that this stack did not create: rename one of them, or take it over with `--adopt`"
+            "a resource with that name exists: rename one of them, or take it over with `--adopt`; if it has only got another logical id, deploy with `--moves auto`"
         }
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission (parameter `ExecPolicies` of the installation)"
