@@ -270,15 +270,23 @@ async fn add_partners(
     scope: &RollbackScope<'_>,
 ) -> Result<()> {
     for key in scope.missing_partners(stacks) {
-        let tree = invocation.state.records().tree(&key, &[]).await?;
-        let revisions = invocation.state.revisions(&key);
-        let Some(record) = tree.merged() else { continue };
-        let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
-        if revision.is_some() || record.is_new() {
-            stacks.insert(key.clone(), Returning { record, revision, undone: Vec::new() });
-        }
+        stacks.extend(as_it_is(invocation, &key).await?.map(|stack| (key, stack)));
+    }
+    for (key, ids) in scope.missing_sources(stacks) {
+        // A resource that the source has no place for would be deleted.
+        let has_places = |stack: &Returning| ids.iter().all(|id| stack.earlier_type(id).is_some());
+        stacks.extend(as_it_is(invocation, &key).await?.filter(has_places).map(|stack| (key, stack)));
     }
     Ok(())
+}
+
+/// Reads a stack that takes part in the rollback with its present revision.
+async fn as_it_is(invocation: &Invocation, key: &RecordKey) -> Result<Option<Returning>> {
+    let tree = invocation.state.records().tree(key, &[]).await?;
+    let revisions = invocation.state.revisions(key);
+    let Some(record) = tree.merged() else { return Ok(None) };
+    let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
+    Ok((revision.is_some() || record.is_new()).then_some(Returning { record, revision, undone: Vec::new() }))
 }
 
 /// Refuses to bring back a stack whose name CloudFormation has by now, or a retained resource that another stack has taken over.

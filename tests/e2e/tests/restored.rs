@@ -412,3 +412,33 @@ fn a_retained_nested_stack_returns_with_its_data_and_blocks_nothing() {
     world.deploy(with_child());
     assert!(world.queue_lives(&url));
 }
+
+#[test]
+fn the_rename_of_a_stack_is_undone_after_its_consumer_has_failed() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let api = world.aws.api();
+    for (name, is_repeated) in [("Halfway", false), ("Repeated", true)] {
+        let [old, new, user] = ["Old", "New", "User"].map(|part| format!("{name}{part}"));
+        let deploy = |base: &str| {
+            let value = json!({ "Fn::Join": ["-", [format!("with {base}"), cdkd_e2e::import(base)]] });
+            let app = App::from([producer(base, &[base]), stack(&user, &value, &json!({}))]);
+            world.deploy_with(app, json!({ "appName": name, "prune": true, "moveResources": "auto" }))
+        };
+        deploy(&old).output();
+        let url = mark(&world, &old, "Q");
+        world.fail(cdkd_e2e::PARAMETER, "UPDATE", &format!("with {new}"));
+        let failed = deploy(&new);
+        failed.refused("ProvisioningFailed");
+
+        let rollback = ["rollback", &old, &new, &user, "--yes"];
+        if is_repeated {
+            deploy(&new).output();
+            let before = format!("{}~1", failed.name());
+            run(api, &rollback).refuses(&before);
+            run(api, &["rollback", "--to", &before, "--yes"]).shows("deployed");
+        } else {
+            run(api, &rollback).shows("deployed");
+        }
+        assert!(has_marker(&world, &old, "Q", &url));
+    }
+}

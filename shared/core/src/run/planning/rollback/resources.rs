@@ -14,7 +14,7 @@ use crate::plan::restoration::{ResourceIdentities, Restoration, identity_of, pub
 use crate::plan::{Operation, replacement_policy};
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
-use crate::revision::log::{Log, RollbackPoint};
+use crate::revision::log::{BEFORE, Log, RollbackPoint};
 use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
 use crate::state::tree::{NESTED, parts};
 use crate::state::{Origin, ResourceLocation, ResourceState};
@@ -300,13 +300,23 @@ impl<'p> Past<'p> {
                     "`{}` has moved to `{to}`, and that stack is not part of the rollback",
                     place(name, id)
                 );
-                errors.push(
-                    refusal(message)
-                        .hint(format!("name both stacks: `cdkdctl rollback {name} {}`", to.stack)),
-                );
+                let hint = match self.last_run_before(&to.stack, &restoration.point, log) {
+                    Some(run) => format!(
+                        "the move began in an earlier run; undo that too: `cdkdctl rollback --to {run}{BEFORE}`"
+                    ),
+                    None => format!("name both stacks: `cdkdctl rollback {name} {}`", to.stack),
+                };
+                errors.push(refusal(message).hint(hint));
             }
         }
         errors
+    }
+
+    /// Returns the last run of a stack, if the rollback would have nothing to undo in it.
+    fn last_run_before<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
+        let key = RecordKey::new(name.clone(), self.region.clone());
+        let history = log.histories.get(&key).filter(|history| !point.has_changed(&key, history))?;
+        Some(&history.entries.last()?.run)
     }
 
     /// Refuses to remove each resource that has come from a stack outside of the rollback.

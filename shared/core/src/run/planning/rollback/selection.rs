@@ -237,11 +237,29 @@ impl<'a> RollbackScope<'a> {
                 partners(&stack.record).into_iter().map(|name| RecordKey::new(name, key.region.clone())),
             );
         }
-        let is_as_then = |key: &RecordKey| {
-            self.log.histories.get(key).is_none_or(|history| !self.point.has_changed(key, history))
-        };
-        missing.retain(|key| !stacks.contains_key(key) && is_as_then(key));
+        missing.retain(|key| !stacks.contains_key(key) && self.is_as_then(key));
         missing
+    }
+
+    /// Returns the stacks from which an undone run has moved resources, and whose turn has never come. Each has the logical ids that
+    /// the resources had there.
+    pub fn missing_sources(
+        &self,
+        stacks: &BTreeMap<RecordKey, Returning>,
+    ) -> BTreeMap<RecordKey, Vec<String>> {
+        let mut missing = BTreeMap::<RecordKey, Vec<String>>::new();
+        for (key, stack) in stacks {
+            for moved in stack.undone.iter().flat_map(|(_, stored)| &stored.entry.moves) {
+                let source = RecordKey::new(moved.from.stack.clone(), key.region.clone());
+                missing.entry(source).or_default().push(moved.from.logical_id.clone());
+            }
+        }
+        missing.retain(|key, _| !stacks.contains_key(key) && self.is_as_then(key));
+        missing
+    }
+
+    fn is_as_then(&self, key: &RecordKey) -> bool {
+        self.log.histories.get(key).is_none_or(|history| !self.point.has_changed(key, history))
     }
 
     /// Refuses a rollback that would destroy all stacks of the run.
