@@ -168,3 +168,33 @@ fn a_stopped_first_deploy_is_destroyed_with_the_stack_that_has_not_begun() {
         assert_eq!(world.record_in(&top, "us-east-1"), None);
     }
 }
+
+#[test]
+fn p37_a_listener_is_made_again_for_the_second_try_of_its_load_balancer() {
+    const BALANCER: &str = "AWS::ElasticLoadBalancingV2::LoadBalancer";
+    const LISTENER: &str = "AWS::ElasticLoadBalancingV2::Listener";
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let listener = json!({
+        "LoadBalancerArn": { "Ref": "Balancer" }, "Port": 80, "Protocol": "HTTP",
+        "DefaultActions": [{ "Type": "fixed-response", "FixedResponseConfig": { "StatusCode": "200" } }],
+    });
+    let more = json!({
+        "Balancer": { "Type": BALANCER, "Properties": { "Name": "late-balancer" } },
+        "Listener": { "Type": LISTENER, "Properties": listener },
+    });
+    world.fault(&json!({
+        "type": BALANCER, "operation": "CREATE", "match": "late-balancer", "mode": "event", "after": true, "delay": 15,
+        "error": { "HandlerErrorCode": "GeneralServiceException", "StatusMessage": "not yet" },
+    }));
+    let gate = hold_producer(&world, "Heard");
+    let execution = world.start_deploy(app("Heard", more), json!({}));
+    wait_until("the load balancer has begun", || world.hits("late-balancer") == 1);
+    drop(gate);
+    let outcome = api.wait(&execution).unwrap();
+    assert!(outcome.succeeded(), "{outcome}");
+
+    let request = json!({ "TypeName": LISTENER, "Identifier": world.physical_id("HeardTop", "Listener") });
+    let live = api.json(Json::CloudControl, "GetResource", &request).unwrap();
+    assert!(live.to_string().contains(&world.physical_id("HeardTop", "Balancer")), "{live}");
+}

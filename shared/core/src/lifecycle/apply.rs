@@ -21,13 +21,13 @@ use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identit
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Fault, Subject, choose, schema_of};
 use crate::references::remains::Address;
-use crate::resource_types::facts;
+use crate::resource_types::{facts, holds_data};
 use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
-use crate::state::ResourceState;
 use crate::state::tree::{NESTED, parts};
+use crate::state::{Origin, ResourceState};
 use crate::template::{Resource, StackTree, ValueSources};
 use crate::value::Node;
 
@@ -144,9 +144,21 @@ impl<'d> Deploy<'d> {
             // Only the response, such as that of a handler, has shown the replacement. The old resource is
             // there until the clean-up.
             self.allow_replacement(step).await?;
+            self.note_creation(logical_id).await?;
             return Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end });
         }
         Ok(end)
+    }
+
+    /// Notes that this run has created the resource that a handler has put in the place of an imported one.
+    async fn note_creation(&self, logical_id: &str) -> Result<()> {
+        if let Some(mut state) = self.engine.resource(logical_id).filter(ResourceState::is_imported)
+            && schema::is_custom(state.resource_type())
+        {
+            state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark: None }));
+            self.engine.change(vec![put(logical_id, state)]).await?;
+        }
+        Ok(())
     }
 
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
@@ -229,7 +241,12 @@ impl<'d> Deploy<'d> {
 
     /// Fails unless the plan has shown a replacement, and no stack outside of the run imports what names the resource.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
-        if step.operation != Operation::Replace && !step.may_replace && Safeguard::ReplaceAsPlanned.is_on() {
+        // What was built on an early create that has failed since is made again for the second try.
+        let is_made_again = step.operation == Operation::Create
+            && self.plan.early_until.is_some()
+            && !holds_data(&step.type_name);
+        let is_planned = step.operation == Operation::Replace || step.may_replace || is_made_again;
+        if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
                 "`{}` ({}) would have to be replaced, which the plan did not show",
                 step.logical_id, step.type_name

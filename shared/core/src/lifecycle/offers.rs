@@ -13,6 +13,7 @@ use crate::plan::provenance::Tracer;
 use crate::references::exports::{self, Published};
 use crate::run::steps::apply::is_raised;
 use crate::run::steps::resolve::outputs_without_values;
+use crate::schedule::reachable;
 use crate::state::tree::is_inside;
 use crate::template::OutputValue;
 
@@ -62,9 +63,21 @@ impl<'d> Offers<'d> {
             return Ok(());
         }
         for output in self.waiting.borrow_mut().values_mut() {
-            output.needs.remove(&step.id);
+            if output.needs.remove(&step.id) {
+                output.needs.extend(self.unfinished_early_creates(step));
+            }
         }
         self.offer().await
+    }
+
+    /// Returns the early creates that a step has built on before their end. If one is tried again, the step may get another resource.
+    fn unfinished_early_creates(&self, step: &Step) -> impl Iterator<Item = String> {
+        let needs_of =
+            |id: &String| self.deploy.plan.step(id).map(|step| step.needs.clone()).unwrap_or_default();
+        let is_unfinished =
+            |id: &String| self.deploy.engine.resource(id).is_some_and(|state| state.is_unfinished());
+        let needs = if self.deploy.plan.early_until.is_some() { step.needs.clone() } else { Vec::new() };
+        reachable(needs, needs_of).into_iter().filter(is_unfinished)
     }
 
     async fn offer(&self) -> Result<()> {
