@@ -17,6 +17,7 @@ pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
         path.is_empty() || inside.any(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let mut failures = Vec::new();
+    let mut minor_failures = Vec::new();
     let mut warnings = Vec::new();
     for plugin in items(&report["pluginReports"]) {
         for violation in items(&plugin["violations"]) {
@@ -31,7 +32,8 @@ pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
                 let place = if path.is_empty() { "the app" } else { path };
                 let line = format!("{place}: {rule} ({}): {description}", text(&plugin["pluginName"]));
                 if plugin["conclusion"] == "failure" {
-                    failures.push(line);
+                    let is_minor = ["warning", "info"].contains(&text(&violation["severity"]));
+                    if is_minor { &mut minor_failures } else { &mut failures }.push(line);
                 } else if !selection
                     .warnings
                     .iter()
@@ -43,6 +45,8 @@ pub(super) fn check(report: &[u8], selection: &mut Selection) -> Result<()> {
         }
     }
     selection.warnings.extend(warnings);
+    // The report of a failed plugin also has its warnings, which are not why it has failed.
+    failures.extend(minor_failures);
     let Some(first) = failures.first() else { return Ok(()) };
     let more = if failures.len() > 1 { format!(" (and {} more)", failures.len() - 1) } else { String::new() };
     Err(Error::new(Code::PolicyValidationFailed, format!("the policy validation has failed: {first}{more}"))
@@ -81,5 +85,15 @@ mod tests {
         );
         assert_eq!(select("failure", "Ap").unwrap().warnings, [""; 0]);
         assert_eq!(select("success", "Api").unwrap().warnings, ["Api/Store: closed (Guard): It is public."]);
+    }
+
+    #[test]
+    fn an_error_is_named_before_the_warnings_of_its_plugin() {
+        let violations =
+            json!([{"ruleName": "W1", "severity": "warning"}, {"ruleName": "F2", "severity": "error"}]);
+        let report = json!({"pluginReports": [{"conclusion": "failure", "violations": violations}]});
+        let error =
+            open(&app(&json!({"Api": stack(&[])})).with(REPORT, &report), request(&["Api"])).unwrap_err();
+        assert!(error.message().contains("the app: F2"), "{error}");
     }
 }
