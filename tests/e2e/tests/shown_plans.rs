@@ -197,3 +197,22 @@ fn a_resource_of_a_producer_outside_of_the_run_is_shown_as_its_construct() {
         run(world.aws.api(), &["plan", text(&app)]).shows("${Afar/Jobs.Arn}");
     }
 }
+
+#[test]
+fn a_destroy_names_constructs_in_whole_lines_and_can_be_repeated_with_the_same_paths() {
+    const OUTPUT: &str = "PublishOutputFnGetAttQArn1234ABCD";
+    const PATH: &str = "Lab/Data/AConstructWithANameThatIsLongEnoughToFillMostOfALine";
+    let world = world();
+    let api = world.aws.api();
+    let queue = json!({ "Type": QUEUE, "Metadata": { "aws:cdk:path": PATH } });
+    let outputs = json!({ OUTPUT: { "Value": { "Fn::GetAtt": ["Q", "Arn"] } } });
+    world.deploy(Stack::new("Lab-Data", &json!({ "Resources": { "Q": queue }, "Outputs": outputs })));
+    world.deploy(Stack::with("Lab-Api", &json!({ "P": setting(&read("Lab-Data", OUTPUT, None)) })));
+
+    let plan = run(api, &["destroy", "Lab/Data", "--dry-run"]).shows("1 to delete");
+    assert!(plan.contains(&format!("reads the ARN of {PATH}, and loses")), "{plan}");
+    run(api, &["destroy", "Lab/*", "--yes"]).refuses("need no app");
+    world.destroy("Lab-Api");
+    run(api, &["destroy", "Lab/Data", "Lab/Api", "--yes"]).shows("destroyed");
+    assert_eq!(world.queues("Lab-Data"), 0);
+}

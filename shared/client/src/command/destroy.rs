@@ -237,7 +237,7 @@ impl Destroy {
         let dry_run = StartDestroy { dry_run: true, ..self.input(client) };
         let execution = client.start(Machine::Destroy, &json!(dry_run)).await?;
         let planned = follow(client, &execution, terminal).await?.succeeded()?;
-        let Some(text) = &planned.plan else { return Err(refusal) };
+        let Some(text) = &planned.destroy_text(terminal) else { return Err(refusal) };
         terminal.announce_plan(text);
         if let Some(other) = planned.view.destroy.refusals.first() {
             return Err(other.clone().into());
@@ -299,7 +299,7 @@ impl Destroy {
         output: &Output,
         terminal: &Terminal,
     ) -> Result<()> {
-        terminal.print(&match &ended.plan {
+        terminal.print(&match &ended.destroy_text(terminal) {
             Some(plan) if !output.json => show::colored_plan(plan, terminal),
             // Counts in words would read as if something had been deleted.
             _ => format!("{:#}", ended.result),

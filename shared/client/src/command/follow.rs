@@ -102,6 +102,14 @@ impl Ended {
         of_run.unwrap_or_else(|| report_in(self.shown(), self.remarks(terminal), terminal.width()))
     }
 
+    /// Does the same for a destroy, whose notices say how to carry out its plan.
+    pub fn destroy_text(&self, terminal: &Terminal) -> Option<String> {
+        if self.shown().is_empty() {
+            return self.plan.clone();
+        }
+        Some(report_in(self.shown(), Remarks { plan_id: None, ..self.remarks(terminal) }, terminal.width()))
+    }
+
     /// Returns the run if it has succeeded.
     ///
     /// # Errors

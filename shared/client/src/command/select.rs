@@ -9,7 +9,7 @@ use cdkd_core::assembly::glob::glob_matches;
 use cdkd_core::assembly::manifest::Environment;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{RecordKey, StackName};
 use cdkd_core::state::tree::parts;
 use clap::Args;
 use futures::{StreamExt as _, stream};
@@ -207,11 +207,11 @@ impl Deployed<'_> {
         }
         let app = match App::find(self.names, self.options) {
             Err(error) if error.is(Code::AppNotFound) && !self.all => {
-                return self.without_app(client).await.map(Some).ok_or(error);
+                return self.without_app(client, terminal).await.map(Some).ok_or_else(|| needs_no_app(error));
             }
             app => app?,
         };
-        app.list(self.region, output, terminal)?;
+        app.list(self.region, output, terminal).map_err(needs_no_app)?;
         let assembly = app.all_stacks()?;
         if (app.stacks.is_empty() || app.is_whole_stage) && !self.all {
             return Err(Error::of(Code::InvalidInput, "no stack of the app is named")
@@ -233,15 +233,28 @@ impl Deployed<'_> {
 
     /// Finds stacks under the names that CDK gives to their construct paths. A name counts only if the deployed resources confirm
     /// the path, because the command may destroy the stack.
-    async fn without_app(&self, client: &Client) -> Option<StacksOfApp> {
+    async fn without_app(&self, client: &Client, terminal: &Terminal) -> Option<StacksOfApp> {
         let mut dependencies = Dependencies::new();
         for name in self.names {
-            let key = client.find_stack(&name.replace('/', "-"), self.region).await.ok()?;
+            // A pattern could match the stacks of other apps.
+            let name_in_aws: StackName = name.replace('/', "-").parse().ok()?;
+            let found = async {
+                let key = client.find_stack(name_in_aws.as_str(), self.region).await?;
+                Ok::<_, Error>((client.resources(&key).await?, key))
+            };
+            let (resources, key) = match found.await {
+                // A destroy that has failed half way is repeated with the same paths.
+                Err(error) if error.is(Code::StackNotFound) && name.contains('/') => {
+                    terminal.announce(&format!("`{name}` is left out, because {}", error.message));
+                    continue;
+                }
+                found => found.ok()?,
+            };
             let prefix = format!("{name}/");
             let is_below = |resource: &DeployedResource| {
                 resource.path.as_ref().is_some_and(|path| path.starts_with(&prefix))
             };
-            if name.contains('/') && !client.resources(&key).await.ok()?.iter().any(is_below) {
+            if name.contains('/') && !resources.iter().any(is_below) {
                 return None;
             }
             dependencies.entry(key).or_default();
@@ -310,6 +323,14 @@ impl Deployed<'_> {
         }
         Ok((region_runs::split(stacks), Some(app)))
     }
+}
+
+/// Adds the way to deployed stacks that is left if their app is missing or broken.
+fn needs_no_app(error: Error) -> Error {
+    let other_way = "the names that `cdkdctl status` lists need no app";
+    let hint =
+        error.hint.as_ref().map_or_else(|| other_way.to_owned(), |hint| format!("{hint}; {other_way}"));
+    error.hint(hint)
 }
 
 /// The deployed stacks that arguments stand for in an app.

@@ -100,6 +100,10 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
     for output in view.published_mut() {
         output.holds = automatic_output::in_words(&output.name, paths);
     }
+    // An output with a dot is one of another stack.
+    for reader in view.readers.iter_mut().filter(|reader| !reader.output.contains('.')) {
+        reader.holds = automatic_output::in_words(&reader.output, paths);
+    }
     replace_unknown(view, OF_RESOURCE.as_ref(), &|found| {
         format!("{}{}", &found[1], paths.get(&found[2]).map_or(&found[2], String::as_str))
     });

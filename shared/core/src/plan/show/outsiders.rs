@@ -56,7 +56,7 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
 }
 
 fn value_in_words(plan: &StackView, read: &Reader) -> String {
-    let holds = output_of(plan, read).and_then(|output| output.holds.clone());
+    let holds = read.holds.clone().or_else(|| output_of(plan, read)?.holds.clone());
     let (stack, output) = relay_of(read).unwrap_or((&plan.stack, &read.output));
     holds.unwrap_or_else(|| format!("the output {output} of {stack}"))
 }

@@ -230,6 +230,9 @@ pub struct Reader {
     pub region: String,
     pub output: String,
     pub effect: ReaderEffect,
+    /// What the output stands for, if CDK has named it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holds: Option<String>,
     /// Whether it stands for the stacks of CloudFormation that may read the output from the proxy stack. These have no names.
     #[serde(rename = "inCloudFormation", skip_serializing_if = "std::ops::Not::not")]
     pub is_in_cloudformation: bool,

@@ -55,6 +55,7 @@ fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> show::Reader
         region: reader.region.to_string(),
         output: output.to_owned(),
         effect,
+        holds: None,
         is_in_cloudformation: false,
     }
 }

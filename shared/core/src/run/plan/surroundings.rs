@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{Action, Deployment, DoomedResource, Paths, RunPlan, Work};
+use super::{Action, Deployment, DoomedResource, Paths, RunPlan, StackPlan, Work};
 use crate::error::{Error, Result};
 use crate::name::{RecordKey, Region};
-use crate::references::edges::Extract;
+use crate::references::edges::{Edge, EdgeKind, Extract};
 use crate::references::export_state::lock_of;
+use crate::references::imports::Reads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
 use crate::run::reports::destroy::{destinations, former_stacks};
@@ -70,18 +71,17 @@ impl RunPlan<'_> {
         for stack in &self.stacks {
             let key = stack.key();
             questions.doomed.insert(key.clone(), stack.doomed());
+            if is_shown && stack.plan().has_steps() {
+                questions
+                    .producers
+                    .extend(stack.producers().into_iter().filter(|producer| !self.has(producer)));
+            }
             match &stack.work {
                 Work::Deploy(deployment) => {
                     questions.add_deployment(deployment, timing);
                     if stack.reason().leaves() {
                         let partners = destinations(key, stack.record()).into_iter();
                         questions.partners.extend(partners.filter(|partner| !self.has(partner)));
-                    }
-                    if is_shown && stack.plan().has_steps() {
-                        let imports = &stack.plan().imports;
-                        let values = imports.exports.values().chain(imports.outputs.values());
-                        let producers = values.map(|value| lock_of(&value.producer));
-                        questions.producers.extend(producers.filter(|producer| !self.has(producer)));
                     }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
                     let shows_readers = is_shown && (stack.may_delete() || stack.reason().leaves());
@@ -107,6 +107,20 @@ impl RunPlan<'_> {
         questions.doomed.retain(|_, resources| !resources.is_empty());
         questions.proxied.retain(|_, exports| !exports.is_empty());
         questions
+    }
+}
+
+impl StackPlan {
+    /// Returns the stacks from which this one has values, or is going to get them.
+    fn producers(&self) -> BTreeSet<RecordKey> {
+        let imports = &self.plan().imports;
+        let values = imports.exports.values().chain(imports.outputs.values());
+        let mut producers: BTreeSet<_> = values.map(|value| lock_of(&value.producer)).collect();
+        for reads in self.records().into_iter().filter_map(|(_, record)| Reads::of(record).ok()) {
+            let edges = Edge::of(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);
+            producers.extend(edges.map(|edge| edge.producer));
+        }
+        producers
     }
 }
 

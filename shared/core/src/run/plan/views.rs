@@ -48,8 +48,10 @@ impl RunPlan<'_> {
         let mut all_denying = BTreeSet::new();
         for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
             known.add(stack.record(), &stack.paths);
-            identifiers.add(stack.record(), &stack.paths);
             all_denying.extend(denying(stack.record()));
+        }
+        for stack in &self.stacks {
+            identifiers.add(stack.record(), &stack.paths);
         }
         for (record, paths) in around.producers {
             identifiers.add(record, paths);
