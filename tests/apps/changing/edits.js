@@ -123,6 +123,7 @@ module.exports = {
   "use-export": on("announces"),
   "stop-using-export": off("announces"),
   "change-custom-resource": next("seed", (state) => !state.unseeded),
+  "scope-provider-policy": on("permitted"),
   "new-provider-code": next("seedCode"),
   "remove-custom-resource": on("unseeded"),
   "add-custom-resource": off("unseeded"),
@@ -137,6 +138,7 @@ module.exports = {
   // Two stacks that only `addDependency` links
   "add-linked-stacks": on("linked"),
   "add-stacks-that-start-early": become("linked", "byValue", [undefined]),
+  "add-stacks-that-share-a-parameter": become("linked", "byParameter", [undefined]),
   "change-linked-resource": next("welcome", (state) => state.linked),
   "remove-linked-stacks": off("linked"),
 

@@ -26,13 +26,18 @@ const firstState = (stage) => ({
   routes: ["GET /orders"], routesMade: 0, scratch: "emptied", reportsPolicy: true, announces: true, readsSecret: true,
 });
 
-// An update fails if the table that the resource had is gone. So the old table has to outlive its readers' updates.
+// An update fails if the table or the topic that the resource had is gone. So these have to outlive their readers' updates.
+// With `Permit`, it needs the permission that belongs to its new properties, as `AwsCustomResource` does.
 const SEED_HANDLER = `import boto3, cfnresponse, uuid
 def handler(event, context):
     name = event.get('PhysicalResourceId') or f'/seeds/{uuid.uuid4()}'
     try:
         if 'Table' in event.get('OldResourceProperties', {}):
             boto3.client('dynamodb').describe_table(TableName=event['OldResourceProperties']['Table'])
+        if 'Topic' in event.get('OldResourceProperties', {}):
+            boto3.client('sns').get_topic_attributes(TopicArn=event['OldResourceProperties']['Topic'])
+        if 'Permit' in event['ResourceProperties'] and event['RequestType'] == 'Update':
+            boto3.client('ssm').get_parameters_by_path(Path=event['ResourceProperties']['Permit'])
         if event['RequestType'] == 'Delete':
             boto3.client('ssm').delete_parameter(Name=name)
         else:
@@ -190,6 +195,11 @@ class Shop extends cdk.Stage {
     if (!state.unseeded) {
       const { tableName } = this.stores.orders;
       const properties = { Value: cdk.Fn.join(" ", [`${state.seed}`, tableName]), Table: tableName };
+      if (state.permitted) {
+        properties.Permit = `/permits/${state.seed}`;
+        const resources = [`arn:aws:ssm:*:*:parameter${properties.Permit}*`];
+        seeder.addToRolePolicy(new iam.PolicyStatement({ actions: ["ssm:GetParametersByPath"], resources }));
+      }
       new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties }).node.addDependency(seeder);
     }
 
@@ -214,7 +224,7 @@ class Shop extends cdk.Stage {
   addLinkedStacks(state) {
     const [hooks, setup] = ["Hooks", "Setup"].map((id) => new cdk.Stack(this, id));
     const functionName = `hook-of-${this.stageName}`;
-    const statement = new iam.PolicyStatement({ actions: ["ssm:PutParameter", "ssm:DeleteParameter"], resources: ["*"] });
+    const statement = new iam.PolicyStatement({ actions: ["ssm:PutParameter", "ssm:DeleteParameter", "sns:GetTopicAttributes"], resources: ["*"] });
     const role = new iam.Role(hooks, "Role", {
       assumedBy: new iam.ServicePrincipal("lambda.amazonaws.com"),
       inlinePolicies: { seeds: new iam.PolicyDocument({ statements: [statement] }) },
@@ -225,7 +235,14 @@ class Shop extends cdk.Stage {
     const serviceToken = setup.formatArn({
       service: "lambda", resource: "function", resourceName: functionName, arnFormat: cdk.ArnFormat.COLON_RESOURCE_NAME,
     });
-    new cdk.CustomResource(setup, "Welcome", { serviceToken, properties: { Value: `welcome ${state.welcome}` } });
+    const properties = { Value: `welcome ${state.welcome}` };
+    if (state.linked === "byParameter") {
+      const topic = new sns.Topic(hooks, "Greetings", { topicName: `greetings-${this.stageName}-${state.welcome}` });
+      const parameterName = `/shop/${this.stageName}/greetings`;
+      new ssm.StringParameter(hooks, "GreetingsArn", { parameterName, stringValue: topic.topicArn });
+      properties.Topic = ssm.StringParameter.valueForStringParameter(setup, parameterName);
+    }
+    new cdk.CustomResource(setup, "Welcome", { serviceToken, properties });
     setup.addDependency(hooks);
     if (state.linked === "byValue") {
       // The role may start early, and the custom resource still has to wait for its handler.
