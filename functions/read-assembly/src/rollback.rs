@@ -21,7 +21,7 @@ use cdkd_core::run::planning::repeat::named_revision;
 use cdkd_core::run::planning::rollback::resources::{Given, restorations};
 use cdkd_core::run::planning::rollback::selection::{RollbackScope, cannot_go_back, check_named};
 use cdkd_core::run::planning::rollback::target::{LastDeploy, NamedStacks};
-use cdkd_core::run::planning::rollback::{PREVIOUS, Returning};
+use cdkd_core::run::planning::rollback::{PREVIOUS, Returning, notice_of_lookups};
 use cdkd_core::run::steps::watch::RollbackReport;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
@@ -127,6 +127,7 @@ pub(crate) async fn read_stacks(
                 "{key} has been removed since, and comes back: empty, but for what was retained or has moved"
             ));
         }
+        notices.extend(notice_of_lookups(&key, &revision));
         descriptions.insert(key.clone(), revision.description());
         let mut member = member(&scope, &key, &record, revision);
         // No revision has the alarms and the expiry of a stack. The entry of the run that has removed it

@@ -28,6 +28,7 @@ mod estate;
 mod faults;
 mod followers;
 mod foreign;
+mod foreign_queues;
 mod garbage;
 mod getting_started;
 mod greeter;

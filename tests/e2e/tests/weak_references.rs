@@ -260,4 +260,6 @@ fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
     assert!(world.held("HandedTop") == first && world.queue_lives(&first));
     world.deploy(app("handed-second"));
     assert!(world.queue_lives(&world.held("HandedTop")) && !world.queue_lives(&first));
+    crate::command::run(world.aws.api(), &["rollback", "HandedTop", "--dry-run"])
+        .shows("gets their present values");
 }

@@ -79,8 +79,30 @@ impl Engine<'_> {
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
             self.complete_adopted(target.logical_id, &mut state, adoption);
+        } else if step.provisioner.has_parts() {
+            self.import_parts(step, target, &mut state).await?;
         }
         Ok(self.change(vec![put(target.logical_id, state)]).await?.did(Work::Adopt))
+    }
+
+    /// Claims the policies that exist in the places of an expanded resource, and lets the next deploy write them.
+    async fn import_parts(&self, step: &Step, target: &Target<'_>, state: &mut ResourceState) -> Result<()> {
+        if let Some(owner) = self.other_stack_with(target, state).await? {
+            let message =
+                format!("`{}` cannot be taken over, because {owner} has it in its state", target.logical_id);
+            return Err(Error::new(Code::CannotAdopt, message)
+                .hint("add the statements to the policy of that stack instead"));
+        }
+        self.leave_out_missing_parts(step, state).await?;
+        let parts = physical_resources(&step.logical_id, state);
+        if parts.is_empty() {
+            return Err(not_found(target, state.physical_id()));
+        }
+        for part in parts {
+            state.set_stale(&part.identifier);
+        }
+        state.set_incomplete(true);
+        Ok(())
     }
 
     async fn adopted_model(&self, target: &Target<'_>, state: &ResourceState) -> Result<Option<Value>> {

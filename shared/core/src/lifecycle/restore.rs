@@ -124,7 +124,7 @@ impl Engine<'_> {
         })
     }
 
-    async fn other_stack_with(
+    pub(super) async fn other_stack_with(
         &self,
         target: &Target<'_>,
         state: &ResourceState,

@@ -193,6 +193,11 @@ pub fn adopt_existing(
             let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{logical_id}`"));
             return Some(near.into_iter().fold(error, Error::hint));
         };
+        // The template says on which roles, queues or topics a policy is, so no id has to lead to it.
+        if step.provisioner.has_parts() {
+            take_over(step, physical_id);
+            return None;
+        }
         if !step.provisioner.has_schema() {
             let message = format!("a resource of the type {} cannot be taken over", step.type_name);
             return Some(Error::new(Code::CannotAdopt, message).hint(hint).place(&place));

@@ -13,9 +13,10 @@ use crate::plan::{self, Plan, PropertyChange, Recorded, RequiredChange, identity
 use crate::provider::{self, Subject};
 use crate::references::exports::{self, OutputEntries};
 use crate::references::imported::Imported;
-use crate::resource_types::{companion, holds_data, is_exclusive, snapshot};
+use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot};
 use crate::run::steps::resolve::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
+use crate::services::has_existence_check;
 use crate::state::tree::{key_of, parts};
 use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;
@@ -126,10 +127,25 @@ impl Mover {
                 .iter()
                 .any(|stack| stack.successor.is_some() || stack.record.has_unfinished_moves());
         let leaving = self.leaving_types();
-        let is_candidate = |type_name: &str| leaving.contains(type_name) && counts(type_name);
+        let is_candidate = |type_name: &str| {
+            leaving.contains(type_name)
+                && counts(type_name)
+                && (is_asked || self.returns_by_itself(type_name))
+        };
         let has_vacancy =
             |stack: &MovingStack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate));
-        is_asked && self.stacks.iter().any(has_vacancy)
+        !leaving.is_empty() && self.stacks.iter().any(has_vacancy)
+    }
+
+    /// Whether this is a rollback, and the type a setting that cannot exist twice. A deploy may have deleted one in a stack and
+    /// created it in a later one, and on the way back the create would come first.
+    fn returns_by_itself(&self, type_name: &str) -> bool {
+        let is_setting = facts(type_name).is_attachment
+            || schema::is_expanded(type_name)
+            || has_existence_check(type_name);
+        is_setting
+            && !holds_data(type_name)
+            && self.stacks.iter().any(|stack| stack.earlier_resources.is_some())
     }
 
     fn leaving_types(&self) -> BTreeSet<String> {
@@ -234,6 +250,12 @@ impl Mover {
         }
         let is_in_stage = source.stage.is_some() && source.stage == target.stage;
         if self.is_auto && is_in_stage || source.successor.as_ref() == Some(&target.key.stack) {
+            return true;
+        }
+        if likeness == Likeness::SameName
+            && source.key != target.key
+            && self.returns_by_itself(state.resource_type())
+        {
             return true;
         }
         // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.

@@ -8,7 +8,10 @@ pub mod resources;
 pub mod selection;
 pub mod target;
 
+use serde_json::Value;
+
 use crate::error::{Code, Error, Result};
+use crate::json;
 use crate::name::RecordKey;
 use crate::revision::Revision;
 use crate::revision::history::{EntryKey, History};
@@ -32,6 +35,25 @@ pub struct Returning {
     pub revision: Option<Revision>,
     /// The history entries of the runs to undo, the oldest first.
     pub undone: Vec<(EntryKey, StoredEntry)>,
+}
+
+/// Returns a notice if a revision looks up SSM parameters, because a rollback does not undo what their new values have changed.
+pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String> {
+    let looks_up = |template: &Value| {
+        let mut parameters = template["Parameters"].as_object().into_iter().flatten();
+        let is_lookup = |(name, parameter): (&String, &Value)| {
+            name != "BootstrapVersion"
+                && parameter["Type"]
+                    .as_str()
+                    .is_some_and(|kind| kind.starts_with("AWS::SSM::Parameter::Value"))
+        };
+        parameters.any(is_lookup) || json::strings(template).any(|text| text.contains("{{resolve:ssm:"))
+    };
+    revision
+        .templates
+        .values()
+        .any(looks_up)
+        .then(|| format!("{key} looks up SSM parameters, and gets their present values"))
 }
 
 impl RollbackPoint {
