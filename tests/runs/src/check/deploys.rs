@@ -374,16 +374,22 @@ impl Scene<'_> {
         let before = self.before.stack(stack);
         let outcome = run.outcome(stack);
         let is_deploy = matches!(intent.command, Command::Deploy | Command::Adopt);
-        let is_untouched = self.is_calm() && ["", "notStarted"].contains(&outcome);
+        let after = self.after.stack(stack);
+        // Moves come before the turn of a stack, and an alarm may take them back.
+        let may_have_moved = outcome == "notStarted"
+            && before.was_deployed
+            && (intent.moves || intent.is_rollback() || before.ids != after.ids);
+        let has_moved = may_have_moved && self.is_calm() && !before.has_journal && before.ids != after.ids;
+        let is_untouched = self.is_calm() && ["", "notStarted"].contains(&outcome) && !may_have_moved;
         if is_untouched || !is_deploy && intent.command != Command::Redeploy {
             return None;
         }
         let is_chosen = intent.stacks.contains(&stack) || intent.former.contains(&stack);
         // Alarms, the expiry and the name of the app are no part of a revision.
-        let after = self.after.stack(stack);
         let is_other =
             before.version != after.version || before.parameter != after.parameter || before.ids != after.ids;
-        let has_begun = is_other && ["deployed", "deletesPending", "destroyed"].contains(&outcome);
+        let has_begun =
+            has_moved || is_other && ["deployed", "deletesPending", "destroyed"].contains(&outcome);
         let members = self.checker.members(run);
         let planned = intent.versions.get(&stack).map(|version| &self.checker.versions[*version]);
         let may_be_source = |other: &StackName| {
