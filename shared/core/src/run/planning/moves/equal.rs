@@ -84,6 +84,7 @@ enum Likeness {
     /// The template gives both the same name in AWS, whatever else differs.
     SameName,
     SameId,
+    SameIdButForTags,
     Equal,
     /// CDK writes construct paths into tags, and stacks have tags of their own.
     EqualButForTags,
@@ -389,8 +390,9 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
     let mut differing = changed(before, &new.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
+    let has_same_id = parts(id).1 == parts(&new.id).1;
     match differing.as_slice() {
-        [] if parts(id).1 == parts(&new.id).1 => Some(Likeness::SameId),
+        [] if has_same_id => Some(Likeness::SameId),
         [] => Some(Likeness::Equal),
         _ if companion(type_name)
             .is_some_and(|companion| companion.has_same_target(before, &new.desired)) =>
@@ -400,7 +402,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
         [only] => schema
             .tagging
             .filter(|tagging| tagging.property.segments() == [only.as_str()])
-            .map(|_| Likeness::EqualButForTags),
+            .map(|_| if has_same_id { Likeness::SameIdButForTags } else { Likeness::EqualButForTags }),
         _ => None,
     }
 }
