@@ -174,3 +174,24 @@ fn p33_a_prune_finishes_a_failed_rename_that_drops_a_resource() {
     assert_eq!(world.parameters("DroppingOld"), [""; 0]);
     check();
 }
+
+#[test]
+fn a_mapping_file_may_name_stacks_by_their_paths() {
+    use crate::command::{folder, run, text};
+    use crate::restored::{has_marker, mark, queue};
+
+    let world = cdkd_e2e::world();
+    world.deploy(Stack::with("Post-Flow", &json!({ "Q": queue() })));
+    let url = mark(&world, "Post-Flow", "Q");
+    let renamed = App::from(Stack::with("Post-Work", &json!({ "Q": queue() })))
+        .manifest(|manifest| manifest["artifacts"]["Post-Work"]["displayName"] = json!("Post/Work"));
+    let assembly = folder(&world, "post-work", &renamed);
+    let file = world.aws.folder().join("post-moves.json");
+    std::fs::write(
+        &file,
+        json!({ "environments": [{ "resources": { "Post/Flow": "Post/Work" } }] }).to_string(),
+    )
+    .unwrap();
+    run(world.aws.api(), &["deploy", text(&assembly), "--moves", text(&file), "--yes"]).shows("deployed");
+    assert!(has_marker(&world, "Post-Work", "Q", &url));
+}

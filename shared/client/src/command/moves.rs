@@ -58,8 +58,12 @@ async fn resolve(
     app: &Selection,
     client: &Client,
 ) -> Result<Option<(String, String)>> {
-    // A file may collect the moves of several deploys.
     let entries = &environment.resources;
+    if let Some(renamed) = app.stacks.iter().find(|stack| stack.display_name == entries[from]) {
+        // The app no longer knows the old stack, so that has the name which CDK makes of its path.
+        return Ok(Some((from.replace('/', "-"), renamed.name.to_string())));
+    }
+    // A file may collect the moves of several deploys.
     let mut chain = std::iter::successors(entries.get(from), |place| entries.get(*place)).take(entries.len());
     let Some((key, logical_id)) = chain.find_map(|place| in_app(environment, place, app)) else {
         return Err(unknown(&entries[from], "of the app"));
