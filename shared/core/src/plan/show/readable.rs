@@ -1,8 +1,10 @@
 //! Rewrites the views of plans for people. Programs get the views as they are, with exact paths and values.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
 
-use super::differences::Difference;
+use serde_json::{Value, json};
+
+use super::differences::{Difference, differences};
 use super::groups::without_position;
 use super::identifiers::Identifiers;
 use super::stack_view::StackView;
@@ -17,8 +19,10 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
             continue;
         }
         show_constructs(plan);
+        show_causes(plan);
         for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
-            resource.properties = resource.properties.iter().flat_map(by_items).collect();
+            let leaves = resource.properties.iter().flat_map(within_documents);
+            resource.properties = leaves.flat_map(|difference| by_items(&difference)).collect();
         }
     }
     plans
@@ -48,6 +52,38 @@ fn show_constructs(plan: &mut StackView) {
     for value in plan.values_mut() {
         identifiers.replace(value);
     }
+}
+
+/// Names the resources because of which others are replaced, such as the function of a version, by their constructs.
+fn show_causes(plan: &mut StackView) {
+    let paths: BTreeMap<_, _> = plan
+        .resources
+        .iter()
+        .filter_map(|resource| Some((resource.id.clone(), resource.path.clone()?)))
+        .collect();
+    for resource in &mut plan.resources {
+        for cause in resource.because.iter_mut().flatten() {
+            let is_property =
+                resource.properties.iter().any(|property| property.path.starts_with(cause.as_str()));
+            if let Some(path) = paths.get(cause)
+                && !is_property
+            {
+                cause.clone_from(path);
+            }
+        }
+    }
+}
+
+/// Compares two texts that are objects in JSON, such as definitions of a state machine, leaf by leaf.
+fn within_documents(difference: &Difference) -> Vec<Difference> {
+    let document = |side: &Option<Value>| {
+        let parsed: Value = side.as_ref()?.as_str()?.parse().ok()?;
+        parsed.is_object().then(|| json!({ &difference.path: parsed }))
+    };
+    let documents = document(&difference.before).zip(document(&difference.after));
+    let found = documents.map(|(before, after)| differences(&before, &after));
+    // Texts that differ only in their layout are still a change.
+    found.filter(|found| !found.is_empty()).unwrap_or_else(|| vec![difference.clone()])
 }
 
 /// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its
@@ -143,5 +179,20 @@ mod tests {
                 json!([{ "path": "Tags[team]", "before": "a" }])
             );
         }
+    }
+
+    #[test]
+    fn json_in_a_text_is_compared_by_its_leaves_and_causes_are_constructs() {
+        let definition = json!({ "path": "Definition", "before": r#"{"A":{"Next":"B"}}"#, "after": r#"{"A":{"Next":"C"}}"# });
+        let plan = crate::plan::show::from_json(&json!({ "resources": [
+            { "id": "Flow12", "path": "Api/Flow", "operation": "update", "properties": [definition] },
+            { "id": "Version", "operation": "replace", "because": ["Flow12"] },
+        ] }));
+        let resources = readable(&[plan], false).remove(0).resources;
+        assert_eq!(
+            json!(resources[0].properties),
+            json!([{ "path": "Definition.A.Next", "before": "B", "after": "C" }])
+        );
+        assert_eq!(json!(resources[1].because), json!(["Api/Flow"]));
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         (
             "empty",
             true,
-            plans.iter().flat_map(|plan| comebacks(plan, |comeback| comeback.is_created_empty)).collect(),
+            plans.iter().flat_map(|plan| comebacks(plan, |comeback| comeback.returns.is_none())).collect(),
         ),
         (
             "returns",
@@ -114,7 +114,7 @@ fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     })
 }
 
-/// Says of some resources of a rollback whether they are the earlier ones.
+/// Says of some resources whether they are earlier ones or empty.
 fn comebacks(plan: &StackView, counts: fn(&ResourceView) -> bool) -> Vec<String> {
     let line = |resource: &ResourceView| {
         Some(format!("{} ({}): {}", full_name(plan, resource), resource.type_name, comeback(resource)?))

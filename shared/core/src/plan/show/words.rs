@@ -33,13 +33,21 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     })
 }
 
-/// Says whether a resource of a rollback is the earlier one.
+/// Says whether the app gets an earlier resource back, or an empty one although no data is deleted.
 pub(super) fn comeback(resource: &ResourceView) -> Option<String> {
     match &resource.returns {
         Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
         Some(id) => Some(format!("`{id}` returns")),
-        None => resource.is_created_empty.then(|| "is created empty".to_owned()),
+        None if resource.is_created_empty => Some("is created empty".to_owned()),
+        None => leaves_data_behind(resource)
+            .then(|| "is created empty; the old one stays in AWS with its data".to_owned()),
     }
+}
+
+fn leaves_data_behind(resource: &ResourceView) -> bool {
+    resource.is(Operation::Replace)
+        && holds_data(&resource.type_name)
+        && resource.policy.is_some_and(DeletionPolicy::retains)
 }
 
 /// Returns the properties of a resource, without those that its statements show better.

@@ -113,7 +113,7 @@ impl<'p> Pruning<'p> {
             )
         } else if of_stage.is_empty() {
             format!(
-                "it stays, because no stack of its stage is deployed; `cdkdctl destroy {}` destroys it",
+                "it stays, because this run has no stack of its stage; if it is no longer needed, `cdkdctl destroy {}` destroys it",
                 key.stack
             )
         } else if let Some(new) = renamed {
