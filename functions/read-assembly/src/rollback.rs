@@ -264,7 +264,7 @@ async fn returning(
     Ok(Part::GoesBack(Box::new(Returning { record, revision, undone })))
 }
 
-/// Adds the other stacks of moves that are not finished, as they are. A run makes its moves before any stack has an entry.
+/// Adds the other stacks of moves that are not finished, as they are.
 async fn add_partners(
     invocation: &Invocation,
     stacks: &mut BTreeMap<RecordKey, Returning>,

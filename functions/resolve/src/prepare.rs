@@ -12,6 +12,7 @@ use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
+use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::plan::{Deployment, RunPlan, Timing};
 use cdkd_core::run::planning::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::queue::order::id;
@@ -76,6 +77,7 @@ pub(crate) async fn deploy(
     let verdict = survey::verdict(invocation, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
     let summary = DeploySummary::of(&plan)?;
+    Box::pin(add_moves_to_histories(invocation, &plan)).await?;
     let mut prepared = verdict.stacks;
     for (summary, _) in &unchanged.stacks {
         prepared.entry(id(&summary.key())).or_default().unchanged = true;
@@ -111,6 +113,21 @@ pub(crate) async fn deploy(
         needs: unchanged.bypass(&config.levels).into_iter().map(|(key, needs)| (id(&key), needs)).collect(),
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
     })
+}
+
+/// Writes the history entries of the deployed stacks whose resources move. Moves come before the turn of any stack, and a rollback
+/// has to find them also if that turn never comes. If it does, it writes the entry again.
+async fn add_moves_to_histories(invocation: &Invocation, plan: &RunPlan<'_>) -> Result<()> {
+    let mut entries = Vec::new();
+    for Deployment { stack, planned } in plan.deployments() {
+        if plan.moves.involve(stack.key()) && !stack.record.is_new() {
+            let entry = StoredEntry::of(plan.config, stack, &planned.plan)?;
+            entries.extend(entry.map(|(key, entry)| (stack.key(), key, entry)));
+        }
+    }
+    let written =
+        each(&entries, |(stack, key, entry)| invocation.state.revisions(stack).write_entry(key, entry));
+    Error::collect(written.await).map(drop)
 }
 
 /// Returns the stacks that can skip their steps. A stack that cannot be evaluated reports that in its own steps.

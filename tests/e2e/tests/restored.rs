@@ -6,7 +6,7 @@ use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use crate::command::run;
+use crate::command::{folder, run, text};
 use crate::lifecycle::resources::table;
 use crate::nested::nested;
 
@@ -52,6 +52,8 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
     };
     world.deploy(app("one"));
     let first = world.physical_id("RestoredKey", "Orders");
+    let changed = folder(&world, "restored-key", &app("two").into());
+    run(api, &["plan", text(&changed)]).shows("is created empty; the old one stays in AWS");
     let replaced = world.deploy(app("two"));
     let second = world.physical_id("RestoredKey", "Orders");
 
@@ -441,4 +443,19 @@ fn the_rename_of_a_stack_is_undone_after_its_consumer_has_failed() {
         }
         assert!(has_marker(&world, &old, "Q", &url));
     }
+}
+
+#[test]
+fn a_rename_is_undone_in_a_stack_whose_turn_has_not_come() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let app = |id: &str| {
+        let later = stack("UnreachedLater", &json!("x"), &json!({ id: queue() })).after(&["UnreachedFirst"]);
+        App::from([stack("UnreachedFirst", &json!(format!("beside {id}")), &json!({})), later])
+    };
+    world.deploy(app("Old"));
+    let url = mark(&world, "UnreachedLater", "Old");
+    world.fail(cdkd_e2e::PARAMETER, "UPDATE", "beside New");
+    world.deploy_with(app("New"), json!({ "moveResources": "auto" })).refused("ProvisioningFailed");
+    run(world.aws.api(), &["rollback", "UnreachedLater", "--yes"]).shows("UnreachedLater");
+    assert!(has_marker(&world, "UnreachedLater", "Old", &url));
 }

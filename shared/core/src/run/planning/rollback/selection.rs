@@ -229,7 +229,7 @@ impl<'a> RollbackScope<'a> {
         format!("{key} does not go back with the other stacks of the run `{}`: {why}", self.run.name)
     }
 
-    /// Returns the other stacks of the unfinished moves of a rollback's stacks. A run makes its moves before any stack has an entry.
+    /// Returns the other stacks of the unfinished moves of a rollback's stacks. A new stack gets its entry only in its turn.
     pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, Returning>) -> BTreeSet<RecordKey> {
         let mut missing = BTreeSet::new();
         for (key, stack) in stacks {
@@ -241,8 +241,8 @@ impl<'a> RollbackScope<'a> {
         missing
     }
 
-    /// Returns the stacks from which an undone run has moved resources, and whose turn has never come. Each has the logical ids that
-    /// the resources had there.
+    /// Returns the stacks from which an undone run has moved resources, and that have no entry of it. Earlier versions of cdkd write
+    /// that only in the turn of a stack. Each has the logical ids that the resources had there.
     pub fn missing_sources(
         &self,
         stacks: &BTreeMap<RecordKey, Returning>,
