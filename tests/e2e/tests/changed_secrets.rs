@@ -41,8 +41,7 @@ fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
     let world = world_of_cloud_control();
     let api = world.aws.api();
     let app = |length: u32| {
-        let properties =
-            json!({ "Name": "regenerated", "GenerateSecretString": { "PasswordLength": length } });
+        let properties = json!({ "Name": "regenerated", "Description": format!("of {length}"), "GenerateSecretString": { "PasswordLength": length } });
         let mut last = setting(&json!(format!("length {length}")));
         last["DependsOn"] = json!("S");
         Stack::with(
@@ -63,5 +62,8 @@ fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
     let cause = world.try_deploy(app(30)).refused("ProvisioningFailed");
     says(&cause["details"]["rollback"], &["AWSPREVIOUS"]);
     assert_eq!(value("AWSPREVIOUS"), first);
+    let described =
+        api.json(Json::SecretsManager, "DescribeSecret", &json!({ "SecretId": "regenerated" })).unwrap();
+    assert_eq!(described["Description"], "of 20");
     assert_eq!(world.held("Regenerated"), "length 20");
 }

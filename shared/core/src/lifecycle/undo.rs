@@ -281,9 +281,7 @@ impl Engine<'_> {
     /// Updates a resource to what its state said before the run.
     async fn restore(&self, id: &str, before: &ResourceState) -> Result<StepEnd> {
         let Some(now) = self.resource(id) else { return Ok(StepEnd::Unchanged) };
-        if would_generate_again(before, &now) {
-            return Ok(StepEnd::Unchanged);
-        }
+        let before = &with_present_generator(before, &now);
         // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
         if before.resource_type() != NESTED {
             let Some(now) = self.confirm(&RecordedResource::live(id, &now)).await? else {
@@ -379,7 +377,7 @@ impl Engine<'_> {
                 now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
             {
                 format!("keeps the values of {}, which no update can remove", serde_json::json!(kept))
-            } else if would_generate_again(before, &now) {
+            } else if changed_generator(before, &now).is_some() {
                 "keeps its new value; Secrets Manager has the earlier one as the version `AWSPREVIOUS`"
                     .to_owned()
             } else if is_other
@@ -400,10 +398,21 @@ impl Engine<'_> {
     }
 }
 
-/// Whether the undo of an update would generate a third value for a secret, and so push the first one out of the versions that AWS
-/// keeps.
-fn would_generate_again(before: &ResourceState, now: &ResourceState) -> bool {
-    plan::changed_generator(now.resource_type(), now.properties(), before.properties()).is_some()
+fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {
+    plan::changed_generator(now.resource_type(), now.properties(), before.properties())
+}
+
+/// Returns the state to which a rollback can take a secret. The earlier generator would make a third value, and so push the first
+/// one out of the versions that AWS keeps.
+fn with_present_generator(before: &ResourceState, now: &ResourceState) -> ResourceState {
+    let mut state = before.clone();
+    if let Some(name) = changed_generator(before, now) {
+        let mut properties = before.properties().as_object().cloned().unwrap_or_default();
+        properties.shift_remove(name);
+        properties.extend(now.properties().get(name).map(|present| (name.to_owned(), present.clone())));
+        state.set_properties(properties.into());
+    }
+    state
 }
 
 /// Returns the resource state with which a resource waited for its delete before the run.
