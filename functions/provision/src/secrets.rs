@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
+use cdkd_core::plan::masked_but_for_marks;
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, identifiers};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
 use cdkd_core::state::ResourceState;
-use cdkd_core::value::{MASK, Node};
+use cdkd_core::value::Node;
 use cdkd_core::{Kind, Result, schema};
 use indexmap::IndexMap;
 use serde_json::{Value, json};
@@ -144,7 +145,7 @@ impl Secrets {
         let kept = properties.map(|(name, value)| {
             // The rules of a security group have no secrets, and have to be known to change them.
             let plain = names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
-            (name.clone(), if plain { value.clone() } else { json!(MASK) })
+            (name.clone(), if plain { value.clone() } else { masked_but_for_marks(&schema, name, value) })
         });
         Value::Object(kept.collect())
     }

@@ -69,7 +69,9 @@ pub use rights::denying;
 pub use rotation::{changed_generator, refresh_secrets};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use tags::{changes_tags, is_marked, keep_tags_of_others, mark, tag, with_stack_tags};
+pub use tags::{
+    changes_tags, is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags,
+};
 pub use validation::{check_service_only, check_types};
 
 use crate::error::{Code, Error, Result};

@@ -48,6 +48,27 @@ pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m s
     found.get("Value").unwrap_or(found).as_str()
 }
 
+/// Masks a property of a model that may have unknown secrets. Only the tags stay that tell whose resource it is.
+pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value) -> Value {
+    let has_tags = schema
+        .tagging
+        .as_ref()
+        .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
+    let marks = entries(value)
+        .into_iter()
+        .filter(|(key, _)| key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:"));
+    // One masked tag stands for the rest, so that no update takes the marks for all tags.
+    match value {
+        Value::Array(_) if has_tags => {
+            marks.map(|(_, tag)| tag.clone()).chain([json!({ "Key": MASK, "Value": MASK })]).collect()
+        }
+        Value::Object(_) if has_tags => {
+            marks.map(|(key, tag)| (key, tag.clone())).chain([(MASK, json!(MASK))]).collect()
+        }
+        _ => json!(MASK),
+    }
+}
+
 /// Returns the keys of tags, each with its item of a list or its value in an object.
 fn entries(tags: &Value) -> Vec<(&str, &Value)> {
     let listed = tags.as_array().into_iter().flatten().filter_map(|tag| Some((tag["Key"].as_str()?, tag)));
@@ -202,6 +223,23 @@ mod tests {
         for (type_name, own) in [("AWS::SSO::Application", &full[..0]), ("AWS::Glue::Schema", &full[..8])] {
             let properties = json!({ "Tags": own });
             assert_eq!(mark(&lookup(type_name).unwrap(), properties.clone(), "Web", "R", "t"), properties);
+        }
+    }
+
+    #[test]
+    fn a_masked_model_still_tells_whose_resource_it_is() {
+        for (type_name, tags) in [
+            ("AWS::SSM::Parameter", json!({ "cdkd:token": "mark", "note": "hunter2" })),
+            (
+                "AWS::SQS::Queue",
+                json!([{ "Key": "cdkd:token", "Value": "mark" }, { "Key": "hunter2", "Value": "" }]),
+            ),
+        ] {
+            let schema = crate::schema::lookup(type_name).unwrap();
+            let model = json!({ "Tags": masked_but_for_marks(&schema, "Tags", &tags) });
+            assert_eq!(tag(&schema, &model, "cdkd:token"), Some("mark"));
+            assert!(!model.to_string().contains("hunter2") && model.to_string().contains(MASK));
+            assert_eq!(masked_but_for_marks(&schema, "Other", &tags), MASK);
         }
     }
 }
