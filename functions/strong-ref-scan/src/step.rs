@@ -12,7 +12,7 @@ use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::readers::Downstream;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::abort::UnfinishedState;
-use cdkd_core::run::steps::clean_up::exposed_deletes;
+use cdkd_core::run::steps::clean_up::{all_deletes, exposed_deletes};
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Run, RunOperation, StackRef};
@@ -46,6 +46,7 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     check_holders(invocation, run, &plan).await?;
     if plan.awaits_dependents {
         check_readers(invocation, run, &key).await?;
+        check_users(invocation, run, &plan).await?;
     }
     Ok(())
 }
@@ -67,6 +68,24 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
     let counts = |reader: &RecordKey| stacks.contains(reader);
     let downstream = Downstream::new(key, &records, counts);
     downstream.check(&view.outputs(downstream.sources()).await?)
+}
+
+/// Refuses the clean-up while a later stack of the run still names an old resource.
+async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
+    let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
+    let all_users = prepared.map(|prepared| prepared.of(&plan.key).users).unwrap_or_default();
+    if all_users.is_empty() {
+        return Ok(());
+    }
+    let records = invocation.state.records();
+    let Some(own) = records.tree(&plan.key, &[]).await?.merged() else { return Ok(()) };
+    let removed = all_deletes(plan, &own);
+    for users in all_users {
+        if let Some(record) = records.tree(&users.key, &[]).await?.merged() {
+            users.check(&record, &plan.key, &removed)?;
+        }
+    }
+    Ok(())
 }
 
 /// Refuses the clean-up while a stack holds a resource through an import.

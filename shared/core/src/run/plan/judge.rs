@@ -161,6 +161,7 @@ impl Judge<'_> {
                 )
             }));
         }
+        warnings.extend(plan.warning_of_dependents(stack, &self.edges));
         // The views of a dry run have the readers already.
         if !plan.is_dry_run() {
             warnings.extend(plan.warnings_of_readers(stack, self.around));
@@ -171,6 +172,7 @@ impl Judge<'_> {
             retire: deployment.stack.retire.clone(),
             bound: Bound::of(&plan.guards, stack.plan()),
             permissions: ReviewedPermissions::of(&plan.guards, stack),
+            users: plan.users(stack),
             awaits_dependents: plan.awaits_dependents(stack),
             ..PreparedStack::default()
         }

@@ -8,6 +8,7 @@ mod alarms;
 mod bound;
 mod consumers;
 mod data;
+mod dependents;
 mod destroy;
 mod foresight;
 mod guards;
@@ -27,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::bound::{Bound, ReviewedPermissions};
 pub use self::consumers::check_destroy;
+pub use self::dependents::Users;
 pub use self::destroy::FoundStack;
 pub use self::foresight::Foresight;
 pub use self::guards::{ApprovedPlan, DataGuard, Guards};

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::dependents::has_used;
 use super::{Action, Deployment, RunPlan, StackPlan, Surroundings};
 use crate::error::{Code, Error, Result};
-use crate::json;
 use crate::name::RecordKey;
 use crate::plan::show::{self, ReaderEffect};
 use crate::plan::{Operation, Step};
@@ -79,6 +79,11 @@ impl StackPlan {
         self.plan().steps().any(may_delete)
     }
 
+    /// Returns the resources that the plan deletes, or may delete.
+    pub(super) fn removed(&self) -> RemovedResources {
+        RemovedResources::of_steps(self.plan().steps().filter(|step| may_delete(step)), self.record())
+    }
+
     /// Whether the plan may delete a resource that outputs of its former stacks have named.
     fn deletes_moved_resource(&self) -> bool {
         self.deleted_states().any(|state| !state.former_outputs().is_empty())
@@ -89,7 +94,7 @@ impl StackPlan {
     }
 
     /// Whether the plan deletes what an earlier deploy has replaced or left.
-    fn deletes_leftovers(&self) -> bool {
+    pub(super) fn deletes_leftovers(&self) -> bool {
         let left_over = self.record().deploy().unwrap_or_default().left_over;
         // Only the step of a pending delete has an id that differs from its logical id.
         let is_leftover = |step: &Step| step.id != step.logical_id || left_over.contains(&step.id);
@@ -182,14 +187,6 @@ impl Deployment {
         self.planned.plan.has_steps() && (is_unknown || may_change || !is_current)
     }
 
-    /// Whether a resource that the plan may change names one that goes. It may have the name from an SSM parameter, or as a literal.
-    fn has_used(&self, losses: &Losses) -> bool {
-        let states = self.planned.plan.steps().filter_map(|step| step.before.as_ref());
-        states
-            .flat_map(|state| json::strings(state.properties()))
-            .any(|text| losses.are_named_by(&text.into()))
-    }
-
     fn deletes_custom_resource(&self) -> bool {
         self.planned
             .plan
@@ -223,9 +220,11 @@ impl RunPlan<'_> {
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
-        let losses = self.losses(|other| other.key() == key);
+        let removed = stack.removed();
         // The handler of a custom resource may be in any stack on which that depends.
-        let needs_it = |other: &Deployment| other.deletes_custom_resource() || other.has_used(&losses);
+        let needs_it = |other: &Deployment| {
+            other.deletes_custom_resource() || other.planned.plan.steps().any(|step| has_used(step, &removed))
+        };
         self.deployments().any(|other| {
             readers.contains(other.stack.key()) && other.gives_up_values()
                 || dependents.contains(other.stack.key()) && needs_it(other)
@@ -323,11 +322,8 @@ impl RunPlan<'_> {
     fn losses(&self, counts: impl Fn(&StackPlan) -> bool) -> Losses {
         let stacks: Vec<&StackPlan> =
             self.stacks.iter().filter(|stack| stack.may_delete() && counts(stack)).collect();
-        let removed = |stack: &&StackPlan| {
-            RemovedResources::of_steps(stack.plan().steps().filter(|step| may_delete(step)), stack.record())
-        };
         Losses {
-            removed: stacks.iter().map(removed).collect(),
+            removed: stacks.iter().map(|stack| stack.removed()).collect(),
             has_replacement: stacks.iter().flat_map(|stack| &stack.plan().applies).any(replaces_for_certain),
         }
     }

@@ -85,7 +85,10 @@ impl RunPlan<'_> {
                     }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
                     let shows_readers = is_shown && (stack.may_delete() || stack.reason().leaves());
-                    questions.all_records |= shows_consumers || shows_readers || stack.disturbs_outputs();
+                    questions.all_records |= shows_consumers
+                        || shows_readers
+                        || stack.disturbs_outputs()
+                        || stack.deletes_leftovers();
                 }
                 Work::Destroy(destruction) => {
                     let partners = former_stacks(key, stack.record()).into_iter();

@@ -42,6 +42,15 @@ pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> 
 /// Returns the resources that other stacks may hold, and that the clean-up of a plan is about to delete. `record` says which updates
 /// have turned out to be replacements.
 pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
+    deletes_of(plan, record, |step| step.is_exposed)
+}
+
+/// Does the same for all resources that the clean-up deletes.
+pub fn all_deletes(plan: &Plan, record: &Record) -> RemovedResources {
+    deletes_of(plan, record, |step| !step.retains())
+}
+
+fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> RemovedResources {
     let is_waiting = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
             record.pending_states().any(|(id, state)| id == step.logical_id && state.is_same_resource(old))
@@ -50,7 +59,7 @@ pub fn exposed_deletes(plan: &Plan, record: &Record) -> RemovedResources {
     // A step may have taken the resource of a pending delete into use again.
     let deletes = plan.deletes.iter().filter(|step| step.id == step.logical_id || is_waiting(step));
     let steps = plan.applies.iter().filter(is_waiting).chain(deletes);
-    RemovedResources::of_steps(steps.filter(|step| step.is_exposed), record)
+    RemovedResources::of_steps(steps.filter(|step| counts(step)), record)
 }
 
 fn withdrawal(key: &RecordKey, names: &[String], why: &Why, removed: RemovedResources) -> StackIntent {

@@ -10,7 +10,7 @@ use crate::references::export_state::DroppedExports;
 use crate::references::exports::{Difference, Why};
 use crate::references::scan::{Consumer, Scan};
 use crate::run::early::EarlyStart;
-use crate::run::plan::{Bound, Deployment, ReviewedPermissions};
+use crate::run::plan::{Bound, Deployment, ReviewedPermissions, Users};
 use crate::run::planning::moves::Move;
 use crate::run::queue::order;
 use crate::run::{Document, document};
@@ -72,6 +72,9 @@ pub struct PreparedStack {
     /// See [`crate::plan::Plan::awaits_dependents`].
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
+    /// The resources of later stacks that name what this one deletes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<Users>,
     /// What the stack may create before its turn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub early: Option<EarlyStart>,

@@ -1,0 +1,80 @@
+//! A stack may have the name of another one's resource from an SSM parameter, or as a literal. No record lists that, but its
+//! properties show it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{RunPlan, StackPlan};
+use crate::error::{Code, Error, Result};
+use crate::json;
+use crate::name::RecordKey;
+use crate::plan::Step;
+use crate::references::edges::{EdgeKind, Edges};
+use crate::references::removed::RemovedResources;
+use crate::state::Record;
+
+/// The resources of a dependent stack that have to get other values before a clean-up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Users {
+    pub key: RecordKey,
+    ids: BTreeSet<String>,
+}
+
+fn names_any(properties: &Value, removed: &RemovedResources) -> bool {
+    json::strings(properties).any(|text| removed.found_in(&text.into()).next().is_some())
+}
+
+/// Whether the resource of a step names one of those that go.
+pub(super) fn has_used(step: &Step, removed: &RemovedResources) -> bool {
+    step.before.as_ref().is_some_and(|state| names_any(state.properties(), removed))
+}
+
+impl Users {
+    /// Refuses the clean-up of a producer while the `record` of the users still names what it would delete.
+    ///
+    /// # Errors
+    /// Returns `StackHasActiveImportsError`.
+    pub fn check(&self, record: &Record, producer: &RecordKey, removed: &RemovedResources) -> Result<()> {
+        let is_outdated =
+            |id: &&String| record.view(id).is_some_and(|state| names_any(state.properties(), removed));
+        let Some(id) = self.ids.iter().find(is_outdated) else { return Ok(()) };
+        let message = format!(
+            "{producer} keeps its old resources, because `{id}` of {} still names one of them",
+            self.key
+        );
+        Err(Error::new(Code::StackHasActiveImportsError, message).hint("deploy both stacks again"))
+    }
+}
+
+impl RunPlan<'_> {
+    /// Returns the resources in later stacks that the run updates, so that they no longer name what a stack deletes.
+    pub(super) fn users(&self, stack: &StackPlan) -> Vec<Users> {
+        if !stack.may_delete() {
+            return Vec::new();
+        }
+        let removed = stack.removed();
+        let dependents = self.edges.dependents([stack.key()]);
+        let users_in = |other: &StackPlan| {
+            let lets_go = |step: &&Step| has_used(step, &removed) && !names_any(&step.desired, &removed);
+            let ids = other.plan().applies.iter().filter(lets_go).map(|step| step.id.clone()).collect();
+            Users { key: other.key().clone(), ids }
+        };
+        let others =
+            self.stacks.iter().filter(|other| other.key() != stack.key() && dependents.contains(other.key()));
+        others.map(users_in).filter(|users| !users.ids.is_empty()).collect()
+    }
+
+    /// Warns if a stack deletes what an earlier deploy has left, while stacks that may have kept it there are not in the run.
+    pub(super) fn warning_of_dependents(&self, stack: &StackPlan, edges: &Edges) -> Option<String> {
+        let dependents = self.outside_dependents(stack.key(), edges, &[EdgeKind::Order]);
+        (!dependents.is_empty() && stack.deletes_leftovers()).then(|| {
+            format!(
+                "these stacks depend on {}, and may still use the old resources that it deletes now: {}",
+                stack.key(),
+                dependents.join(", ")
+            )
+        })
+    }
+}
