@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{PARAMETER, Stack, says, setting, world, world_of_cloud_control};
+use cdkd_e2e::{Handler, PARAMETER, Stack, says, setting, success, world, world_of_cloud_control};
 use cdkd_test_support::Json;
 use serde_json::json;
 
@@ -66,4 +66,28 @@ fn a_rollback_does_not_push_the_first_value_out_of_a_generated_secret() {
         api.json(Json::SecretsManager, "DescribeSecret", &json!({ "SecretId": "regenerated" })).unwrap();
     assert_eq!(described["Description"], "of 20");
     assert_eq!(world.held("Regenerated"), "length 20");
+}
+
+#[test]
+fn a_rollback_gives_the_user_of_a_hidden_value_what_the_restored_resource_returns() {
+    let world = world_of_cloud_control();
+    let handler = Handler::new(&world, "hidden-back", |event| {
+        let value = format!("hidden-value-{}", event["ResourceProperties"]["Version"].as_str().unwrap());
+        Some(success(event, "thing", &json!({ "NoEcho": true, "Data": { "Out": value } })))
+    });
+    let app = |version: u32| {
+        let thing = json!({ "Type": "Custom::Thing", "Properties": { "ServiceToken": handler.token, "Version": version } });
+        let mut last = setting(&json!(format!("last of {version}")));
+        last["DependsOn"] = json!("P");
+        Stack::with(
+            "HiddenBack",
+            &json!({ "Thing": thing, "P": setting(&json!({ "Fn::GetAtt": ["Thing", "Out"] })), "Last": last }),
+        )
+    };
+    world.deploy(app(1));
+    world.fail(PARAMETER, "UPDATE", "last of 2");
+    assert!(world.try_deploy(app(2)).says("rolledBack"));
+    assert_eq!(world.held("HiddenBack"), "hidden-value-1");
+    assert_eq!(world.deploy(app(1)).word(), "unchanged");
+    assert_eq!(world.find("hidden-value-"), [""; 0]);
 }

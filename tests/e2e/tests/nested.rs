@@ -312,3 +312,19 @@ fn the_command_destroys_a_consumer_whose_nested_stack_imports() {
     check_gone(&world, &["InnerC", "InnerC~Child"]);
     check_gone(&world, &["InnerP"]);
 }
+
+#[test]
+fn a_rollback_keeps_a_new_nested_stack_that_is_retained() {
+    let world = world_of_cloud_control();
+    let mut last = setting(&json!("after the kept child"));
+    last["DependsOn"] = json!("Child");
+    let resources =
+        json!({ "Child": crate::restored::retained(nested("child.json", &json!({}))), "P": last });
+    let child = json!({ "Resources": { "Q": { "Type": QUEUE } } }).to_string();
+    let app = || App::from(Stack::with("KeptChild", &resources)).file("child.json", child.as_bytes());
+    world.fail(cdkd_e2e::PARAMETER, "CREATE", "after the kept child");
+    world.try_deploy(app()).refused("ProvisioningFailed");
+    assert_eq!(queues(&world, "KeptChild"), 1);
+    world.deploy(app());
+    assert_eq!(queues(&world, "KeptChild"), 1);
+}

@@ -16,7 +16,7 @@ use crate::provider::{Subject, choose};
 use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
-use crate::state::tree::NESTED;
+use crate::state::tree::{NESTED, ancestors};
 use crate::state::{self, Change, Record, ResourceState};
 use crate::template::DeletionPolicy;
 
@@ -160,7 +160,9 @@ impl Engine<'_> {
             let Some(_locked) = self.take(&identities).await? else { return Ok(StepEnd::Later) };
             match back.iter().find(|step| step.logical_id() == id) {
                 Some(Undo::Delete { state, .. }) => self.undo_create(plan, id, state).await,
-                Some(Undo::Restore { before, .. }) => self.restore(id, before).await,
+                Some(Undo::Restore { before, .. }) => {
+                    self.restore(id, &self.with_present_responses(plan, before)).await
+                }
                 Some(Undo::Return { before, replacement, .. }) => {
                     self.undo_replacement(plan, id, before, replacement).await
                 }
@@ -171,6 +173,22 @@ impl Engine<'_> {
             }
         });
         undone.await
+    }
+
+    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback. Nobody has the earlier ones.
+    fn with_present_responses(&self, plan: &Plan, before: &ResourceState) -> ResourceState {
+        let mut state = before.clone();
+        for step in &plan.applies {
+            if let Some(source) = &step.before
+                && let Some(earlier) = source.response()
+                && let Some(now) =
+                    self.resource(&step.id).filter(|now| now.properties() == source.properties())
+                && let Some(present) = now.response()
+            {
+                state.use_response(earlier, present);
+            }
+        }
+        state
     }
 
     async fn undo_create(&self, plan: &Plan, id: &str, state: &ResourceState) -> Result<StepEnd> {
@@ -190,14 +208,21 @@ impl Engine<'_> {
             return Ok(StepEnd::Unchanged);
         }
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
-        if state.deletion_policy() == Some(DeletionPolicy::Retain)
-            && !state.is_unfinished()
-            && !self.is_shared(&own)
-        {
+        let is_retained =
+            state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(plan, id);
+        if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
             // The resource state stays too, so that the next deploy continues with it.
             return Ok(self.change(own.becomes(orphaned(state))).await?.did(Work::Retain));
         }
         self.dispose(&own, DeletionPolicy::Delete).await
+    }
+
+    /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
+    fn is_in_retained_stack(&self, plan: &Plan, id: &str) -> bool {
+        let new = ancestors(id)
+            .filter(|path| plan.step(path).is_ok_and(|step| step.operation == Operation::Create));
+        let mut finished = new.filter_map(|path| self.resource(path)).filter(|stack| !stack.is_unfinished());
+        finished.any(|stack| stack.deletion_policy() == Some(DeletionPolicy::Retain))
     }
 
     /// Whether another resource state stands for a physical resource of this one.
@@ -308,7 +333,9 @@ impl Engine<'_> {
                 }
             }
             state.set_attributes(attributes);
-            state.set_answered_as(&now);
+            if !now.attributes().is_empty() {
+                state.set_answered_as(&now);
+            }
             state.change_own(|own| {
                 own.parts.clone_from(&now.own().parts);
                 own.residue.clone_from(&now.own().residue);

@@ -29,9 +29,9 @@ pub enum Undo {
 }
 
 impl Undo {
-    /// Whether the step comes after the restores of the resources on which its own depends.
-    fn comes_late(&self) -> bool {
-        matches!(self, Undo::Restore { before, has_failed, .. } if *has_failed || is_custom(before.resource_type()))
+    /// Whether the step calls a handler or needs its response, and so cannot succeed before its dependencies are restored.
+    fn needs_dependencies(&self) -> bool {
+        matches!(self, Undo::Restore { before, .. } if is_custom(before.resource_type()) || !before.used_responses().is_empty())
     }
 
     pub fn logical_id(&self) -> &str {
@@ -47,6 +47,9 @@ impl Undo {
 /// Returns the steps of the rollback, dependents first. `resources` has dependencies first. If several steps run at the same
 /// time, [`order`] says which ones a step waits for.
 pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
+    let outdated = outdated_responses(before, now);
+    let uses_outdated =
+        |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
     let mut steps = Vec::new();
     for logical_id in resources.iter().rev() {
         let step = match (before.resource(logical_id), now.resource(logical_id)) {
@@ -54,7 +57,7 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
                 Undo::Return { logical_id: logical_id.clone(), before, replacement: now }
             }
-            (Some(before), Some(now)) if has_changed(&before, &now) => {
+            (Some(before), Some(now)) if has_changed(&before, &now) || uses_outdated(&before) => {
                 let has_failed = has_failed(&before, &now);
                 Undo::Restore { logical_id: logical_id.clone(), before, has_failed }
             }
@@ -68,10 +71,22 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
     steps
 }
 
+/// Returns the responses of handlers from before the run, whose place another one has taken or is going to take.
+fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
+    let outdated = |(id, earlier): (&str, &ResourceState)| {
+        let response = earlier.response()?;
+        let present = now.view(id)?;
+        (present.response() != Some(response) || has_changed(earlier, present)).then(|| response.to_owned())
+    };
+    before.resources().filter_map(outdated).collect()
+}
+
 /// Whether the run may have changed a resource in AWS.
 pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     let is_new = |name: &str| before.changed_by_hand().all(|known| known != name);
     before.properties() != now.properties()
+        // Two secrets have the same mask.
+        || before.generated_secrets() != now.generated_secrets()
         || before.rank() != now.rank()
         || has_failed(before, now)
         || is_expanded(now.resource_type()) && identities("", before) != identities("", now)
@@ -87,9 +102,9 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
 
 /// Returns for each step the ones for which it waits. `dependents` returns what depends on a resource.
 ///
-/// Dependents are undone first, because the resource may be in use until then. But a custom resource, and what could not be
-/// updated, can often be restored only after the resources on which it depends: the old code of a handler,
-/// or the old permissions of a role. So the restore of such a resource comes after theirs, and they do not wait for it.
+/// Dependents are undone first, because the resource may be in use until then. But a custom resource needs the old code of its
+/// handler and the old permissions of its role, so it is restored after all on which it depends, as in CloudFormation. What could
+/// not be updated often needs that too, and gets it unless something else has to be undone in between.
 pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Vec<String>> {
     // Each call of `dependents` goes through all steps of the plan.
     let known: RefCell<BTreeMap<String, Vec<String>>> = RefCell::default();
@@ -97,31 +112,33 @@ pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Ve
         known.borrow_mut().entry(id.to_owned()).or_insert_with(|| dependents(id)).clone()
     };
     let position = |id: &str| steps.iter().position(|step| step.logical_id() == id);
-    let is_late = |at: usize| steps.get(at).is_some_and(Undo::comes_late);
     let is_changed_back = |at: usize| matches!(steps.get(at), Some(Undo::Restore { .. } | Undo::Note { .. }));
     let direct = |at: usize| -> BTreeSet<usize> {
         let id = steps.get(at).map(Undo::logical_id).unwrap_or_default();
         dependents(id).iter().filter_map(|other| position(other)).filter(|other| *other != at).collect()
     };
     let mut waits: Vec<BTreeSet<usize>> = (0..steps.len()).map(direct).collect();
+    let has_failed = |at: usize| matches!(steps.get(at), Some(Undo::Restore { has_failed: true, .. }));
     for (at, others) in waits.iter_mut().enumerate().filter(|(at, _)| is_changed_back(*at)) {
-        others.retain(|other| !is_late(*other) || is_late(at));
+        others.retain(|other| !has_failed(*other) || has_failed(at));
     }
-    let any_is_late = (0..steps.len()).any(is_late);
-    let others =
-        steps.iter().enumerate().filter(|(at, _)| any_is_late && is_changed_back(*at) && !is_late(*at));
-    for (at, step) in others {
+    let late: Vec<_> =
+        steps.iter().enumerate().filter(|(at, step)| has_failed(*at) || step.needs_dependencies()).collect();
+    // In this order, a step has got its place before those that depend on it look at what it waits for.
+    let restores = steps.iter().enumerate().rev().filter(|(at, _)| !late.is_empty() && is_changed_back(*at));
+    for (at, step) in restores {
         // The handler of a custom resource may need the resource only through others.
         let needing = reachable(dependents(step.logical_id()), |id| dependents(id));
-        for late in (0..steps.len()).filter(|other| is_late(*other)) {
-            let needs_it = steps.get(late).is_some_and(|step| needing.contains(step.logical_id()));
-            // Something else that has to be undone first may wait for the late one.
-            if needs_it
-                && !reachable([at], |at| waits.get(*at).into_iter().flatten().copied().collect())
-                    .contains(&late)
-                && let Some(others) = waits.get_mut(late)
-            {
-                others.insert(at);
+        for &(user, user_step) in
+            late.iter().filter(|(user, step)| *user != at && needing.contains(step.logical_id()))
+        {
+            let waits_for_user = |other: &usize| {
+                reachable([*other], |at| waits[*at].iter().copied().collect()).contains(&user)
+            };
+            let in_the_way: BTreeSet<usize> = waits[at].iter().copied().filter(waits_for_user).collect();
+            if user_step.needs_dependencies() || in_the_way.is_empty() && !has_failed(at) {
+                waits[at].retain(|other| !in_the_way.contains(other));
+                waits[user].insert(at);
             }
         }
     }
@@ -203,8 +220,8 @@ mod tests {
     #[test]
     fn what_could_not_be_updated_is_restored_after_what_it_needs() {
         let resource_state = || ResourceState::new("AWS::Test::Thing", "t");
-        let custom = Undo::Restore {
-            logical_id: "Thing".into(),
+        let custom = |id: &str| Undo::Restore {
+            logical_id: id.into(),
             before: ResourceState::new("Custom::Thing", "t"),
             has_failed: false,
         };
@@ -226,7 +243,12 @@ mod tests {
         };
         for (steps, waits) in [
             (vec![restore("Thing", true), restore("Code", false)], vec![vec!["Code"], vec![]]),
-            (vec![custom, restore("Policy", false)], vec![vec!["Policy"], vec![]]),
+            (vec![custom("Thing"), restore("Policy", false)], vec![vec!["Policy"], vec![]]),
+            (vec![custom("Thing"), custom("Other")], vec![vec!["Other"], vec![]]),
+            (
+                vec![custom("Thing"), delete("New"), restore("Code", false)],
+                vec![vec!["Code"], vec!["Thing"], vec![]],
+            ),
             (vec![restore("Thing", false), restore("Code", false)], vec![vec![], vec!["Thing"]]),
             (
                 vec![restore("Thing", true), restore("Code", false), restore("Policy", false)],

@@ -84,6 +84,11 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 }
 
 impl ResourceState {
+    /// Returns the call from whose response a custom resource has its attributes.
+    pub fn response(&self) -> Option<&str> {
+        self.own().answered.as_str()
+    }
+
     /// Copies from another resource state which call the attributes come from.
     pub fn set_answered_as(&mut self, other: &ResourceState) {
         self.change_own(|own| own.answered.clone_from(&other.own().answered));

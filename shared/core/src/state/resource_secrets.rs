@@ -1,15 +1,41 @@
 //! Converts between the stored properties of a resource state and values that know their secrets.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::ResourceState;
+use crate::schema::is_custom;
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
-use crate::value::Node;
+use crate::value::{GeneratedSecret, Node};
 
 impl ResourceState {
     /// Returns the properties with their references to secrets.
     pub fn lifted(&self) -> Node {
         placeholders::lift(self.properties(), self.own().texts.as_ref())
+    }
+
+    /// Returns the secrets of other resources that the properties have.
+    pub fn generated_secrets(&self) -> Vec<GeneratedSecret> {
+        if self.own().texts.is_none() {
+            return Vec::new();
+        }
+        self.lifted().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
+    }
+
+    /// Returns the [responses](Self::response) of handlers from which the properties have secrets.
+    pub fn used_responses(&self) -> BTreeSet<String> {
+        let of_handlers = self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
+        of_handlers.map(|secret| secret.identifier).collect()
+    }
+
+    /// Lets the properties have their secrets from another response of the same handler.
+    pub fn use_response(&mut self, earlier: &str, present: &str) {
+        let [earlier, present] = [earlier, present].map(|call| Value::from(call).to_string());
+        let notes = self.own().texts.as_ref().map(|notes| notes.to_string().replace(&earlier, &present));
+        if let Some(Ok(notes)) = notes.map(|notes| notes.parse()) {
+            self.set_notes(notes);
+        }
     }
 
     /// Returns the properties of the last update, whether or not it has failed. The handler of a custom resource is told them as the
