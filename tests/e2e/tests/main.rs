@@ -49,6 +49,7 @@ mod local;
 mod locks;
 mod macros;
 mod moves;
+mod neighbours;
 mod nested;
 mod npm;
 mod owners;

@@ -32,6 +32,7 @@ impl Engine<'_> {
         for step in plan.applies.iter().filter(|step| step.operation != Operation::Adopt) {
             let is_retained = |state: &ResourceState| {
                 state.deletion_policy() == Some(DeletionPolicy::Retain)
+                    || self.is_in_retained_stack(plan, &step.id)
                     || step.before.is_some() && state.update_replace_policy() == Some(DeletionPolicy::Retain)
             };
             let state = self.resource(&step.id).filter(|state| !existed(state) && !is_retained(state));

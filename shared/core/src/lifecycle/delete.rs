@@ -205,6 +205,7 @@ impl Engine<'_> {
         Box::pin(self.check_former_stack(recorded)).await?;
         match self.ownership(recorded, physical).await? {
             Ownership::Own => {
+                Box::pin(self.note_shared_setting(logical_id, state)).await?;
                 let takes_snapshot = policy == DeletionPolicy::Snapshot;
                 Ok(Box::pin(self.send_delete(state, request, takes_snapshot)).await?.did(Work::Delete))
             }

@@ -15,6 +15,7 @@ mod engine;
 mod host;
 mod imports;
 mod moves;
+mod neighbours;
 mod offers;
 mod phases;
 mod recover;

@@ -121,6 +121,11 @@ impl Engine<'_> {
             return Ok(Worked::More { deletes: 0 });
         }
         let worked = self.delete_all(deletes()?).await?;
+        if matches!(worked, Worked::Done { .. })
+            && Box::pin(self.write_shared_settings()).await? == End::Later
+        {
+            return Ok(Worked::More { deletes: 0 });
+        }
         let is_outdated = |(_, state): (&str, &ResourceState)| has_leftovers(state);
         if !matches!(worked, Worked::Done { .. }) || !self.record().resources().any(is_outdated) {
             return Ok(worked);

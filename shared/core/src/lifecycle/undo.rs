@@ -55,6 +55,7 @@ impl Engine<'_> {
         if recreated.as_ref().map_or_else(is_raised, |end| *end == End::Later) {
             return recreated;
         }
+        finish!(Box::pin(self.write_shared_settings()).await?);
         // What the rollback has retained may have gone with its parent.
         if undone.is_ok() {
             for step in &plan.applies {
@@ -141,7 +142,9 @@ impl Engine<'_> {
         }
         let order: Vec<String> = plan.applies.iter().map(|step| step.id.clone()).collect();
         let back = rollback::undo(&before, &self.record(), &order);
-        let needs = rollback::order(&back, |id| dependents_to_undo(&plan.applies, id));
+        let needs = rollback::order(&back, |id| {
+            [dependents_to_undo(&plan.applies, id), users_of_response(&before, id)].concat()
+        });
         let steps = back.iter().zip(needs).enumerate();
         let steps = steps.map(|(position, (step, needs))| {
             (step.logical_id().to_owned(), needs, (back.len() - position) as u64)
@@ -207,6 +210,7 @@ impl Engine<'_> {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
+        finish!(Box::pin(self.hand_stage_back(id, state, None)).await?);
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
         let is_retained =
             state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(plan, id);
@@ -218,7 +222,7 @@ impl Engine<'_> {
     }
 
     /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
-    fn is_in_retained_stack(&self, plan: &Plan, id: &str) -> bool {
+    pub(super) fn is_in_retained_stack(&self, plan: &Plan, id: &str) -> bool {
         let new = ancestors(id)
             .filter(|path| plan.step(path).is_ok_and(|step| step.operation == Operation::Create));
         let mut finished = new.filter_map(|path| self.resource(path)).filter(|stack| !stack.is_unfinished());
@@ -271,6 +275,7 @@ impl Engine<'_> {
             None if is_gone => new.leaves(),
             None => vec![put(id, before.clone())],
         };
+        finish!(Box::pin(self.hand_stage_back(id, replacement, Some(before))).await?);
         let policies = [replace_policy, replacement.deletion_policy()];
         let did = if let Some(earlier) = earlier_delete(plan, id, replacement) {
             self.undo_revival(id, earlier, changes).await?
@@ -423,6 +428,13 @@ impl Engine<'_> {
         let error = Error::new(Code::ProvisioningFailed, format!("`{id}` ({}) {difference}", step.type_name));
         Some(error.hint("deploy the template that you want").detail("logicalId", id))
     }
+}
+
+/// Returns the resources that had `NoEcho` values of a custom resource. The new template may no longer say so.
+fn users_of_response(before: &Record, id: &str) -> Vec<String> {
+    let Some(response) = before.view(id).and_then(ResourceState::response) else { return Vec::new() };
+    let users = before.resources().filter(|(_, state)| state.used_responses().contains(response));
+    users.map(|(user, _)| user.to_owned()).collect()
 }
 
 fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {

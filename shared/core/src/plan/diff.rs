@@ -16,7 +16,8 @@ use crate::{json, schema, services};
 /// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
 /// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
-    let before = with_converted_fixed_values(state);
+    let mut before = with_converted_fixed_values(state);
+    take_spelling(state.resource_type(), &mut before, desired);
     let has_notes = state.own().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
     if !may_differ && !state.may_deviate() {
@@ -37,6 +38,22 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
         }
     }
     Cow::Owned(before)
+}
+
+/// Spells an identifying property as the template does, if both mean the same. A replacement would collide with the resource itself.
+fn take_spelling(type_name: &str, before: &mut Cow<'_, Value>, desired: &Node) {
+    let Some(spelling) = facts(type_name).spelling else { return };
+    let name = spelling.property;
+    let desired = desired.preview();
+    let [old, new] = [&before[name], &desired[name]]
+        .map(|value| (spelling.normalized)(value.as_str().unwrap_or_default()));
+    if old == new
+        && before[name] != desired[name]
+        && let Some(properties) = before.to_mut().as_object_mut()
+    {
+        properties.shift_remove(name);
+        properties.extend(desired.get(name).map(|value| (name.to_owned(), value.clone())));
+    }
 }
 
 /// Returns the properties on record, of which earlier versions of cdkd have left spellings such as `"True"`
@@ -700,6 +717,32 @@ mod tests {
         ];
         for (type_name, before, desired, expected) in table {
             assert_eq!(fixed_identity(&schema(type_name), &before, &desired), expected, "{type_name}");
+        }
+    }
+
+    #[test]
+    fn another_spelling_of_an_identity_is_no_change() {
+        for (type_name, before, desired, is_same) in [
+            (
+                "AWS::Route53::RecordSet",
+                json!({"Name": "a.example.com"}),
+                json!({"Name": "A.example.com."}),
+                true,
+            ),
+            (
+                "AWS::Route53::RecordSet",
+                json!({"Name": "a.example.com"}),
+                json!({"Name": "b.example.com."}),
+                false,
+            ),
+            ("AWS::Events::Rule", json!({"EventBusName": "default"}), json!({}), true),
+            ("AWS::Events::Rule", json!({}), json!({"EventBusName": "default"}), true),
+            ("AWS::Events::Rule", json!({}), json!({"EventBusName": "orders"}), false),
+        ] {
+            let mut state = ResourceState::new(type_name, "it");
+            state.set_properties(before);
+            let node = crate::secrets::placeholders::lift(&desired, None);
+            assert_eq!(changed(&comparable(&state, &node), &desired).is_empty(), is_same, "{desired}");
         }
     }
 }

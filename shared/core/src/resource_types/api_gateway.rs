@@ -1,6 +1,6 @@
 //! What is special about the types of API Gateway.
 
-use super::{Naming, ORDINARY, TypeFacts, echoes};
+use super::{Naming, ORDINARY, ServedStage, TypeFacts, echoes};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -10,6 +10,16 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::ApiGateway::BasePathMapping", empty_identifier_part: "(none)", ..ORDINARY },
+    TypeFacts {
+        name: "AWS::ApiGateway::Deployment",
+        served_stage: Some(ServedStage {
+            type_name: "AWS::ApiGateway::Stage",
+            identifier: |deployment| {
+                Some(format!("{}|{}", deployment["RestApiId"].as_str()?, deployment["StageName"].as_str()?))
+            },
+        }),
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::ApiGateway::Stage",
         // The name is a part of the URL.

@@ -27,6 +27,11 @@ pub(super) const TYPES: &[TypeFacts] = &[
         is_created_once: true,
         ..ORDINARY
     },
+    TypeFacts {
+        name: "Custom::S3BucketNotifications",
+        shared_setting: Some("NotificationConfiguration"),
+        ..ORDINARY
+    },
 ];
 
 /// An application of the Serverless Application Repository. Its macro makes it a nested stack.

@@ -1,6 +1,8 @@
 //! What is special about the types of the services for messages, events and workflows.
 
-use super::{Embedded, Expansion, Naming, ORDINARY, Properties, ToleratedRefusal, ToolId, TypeFacts, echoes};
+use super::{
+    Embedded, Expansion, Naming, ORDINARY, Properties, Spelling, ToleratedRefusal, ToolId, TypeFacts, echoes,
+};
 use crate::name::{Account, Region};
 use crate::resource_types::Suffix;
 
@@ -9,6 +11,10 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::Events::Rule",
         name_scope: &["EventBusName"],
+        spelling: Some(Spelling {
+            property: "EventBusName",
+            normalized: |bus| if bus.is_empty() { "default" } else { bus }.to_owned(),
+        }),
         reference_of_identifier: Some(event_rule_reference),
         identifier_of_reference: Some(event_rule_arn),
         identifier_of_name: Some(event_rule_arn),

@@ -199,6 +199,12 @@ pub struct TypeFacts {
     pub carried_out_again: &'static [&'static str],
     /// The property at whose every change AWS generates another value for a secret.
     pub generator: Option<&'static str>,
+    /// The stage that a deployment of an API creates or takes over, and that AWS deletes with it.
+    pub served_stage: Option<ServedStage>,
+    /// The property of a companion whose effect is also removed by the delete of another one with the same target.
+    pub shared_setting: Option<&'static str>,
+    /// A property that identifies the resource, and that AWS reads in several spellings.
+    pub spelling: Option<Spelling>,
     /// Whether an update needs even those write-only properties again that may replace the resource.
     pub needs_write_only_again: bool,
     /// For a definition that has several forms, how the names of their properties begin, and the property in
@@ -283,6 +289,20 @@ pub struct TypeFacts {
     pub inline_policy_of: Option<&'static str>,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct ServedStage {
+    pub type_name: &'static str,
+    /// Returns its identifier from the properties of the deployment, if these name a stage.
+    pub identifier: fn(&Value) -> Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Spelling {
+    pub property: &'static str,
+    /// Returns the same text for all spellings of a value. It gets an empty one if the property is missing.
+    pub normalized: fn(&str) -> String,
+}
+
 const ORDINARY: TypeFacts = TypeFacts {
     name: "",
     same_as: None,
@@ -329,6 +349,9 @@ const ORDINARY: TypeFacts = TypeFacts {
     not_sent_again: &[],
     carried_out_again: &[],
     generator: None,
+    served_stage: None,
+    shared_setting: None,
+    spelling: None,
     needs_write_only_again: false,
     definition: None,
     shared_lists: &[],

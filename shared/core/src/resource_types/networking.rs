@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Naming, ORDINARY, ToolId, TypeFacts};
+use super::{Naming, ORDINARY, Spelling, ToolId, TypeFacts};
 use crate::json::scalar;
 
 pub(super) const TYPES: &[TypeFacts] = &[
@@ -30,6 +30,10 @@ pub(super) const TYPES: &[TypeFacts] = &[
         missing_identifier_part: Some(|_, _| Some(("SetIdentifier", ""))),
         // An update would add a record with the new name, and leave the old one.
         also_create_only: &["Name"],
+        spelling: Some(Spelling {
+            property: "Name",
+            normalized: |name| name.trim_end_matches('.').to_lowercase(),
+        }),
         tool_id: Some(ToolId::Parts(3, record_set_identifier)),
         ..ORDINARY
     },

@@ -1,0 +1,87 @@
+//! The delete of some resources takes something along that another one of the stack still needs.
+
+use serde_json::json;
+
+use super::engine::{Engine, finish, put};
+use super::target::Target;
+use crate::error::Result;
+use crate::protocol::call::{End, Request};
+use crate::resource_types::{companion, facts};
+use crate::schema;
+use crate::services::Operation;
+use crate::state::ResourceState;
+
+impl Engine<'_> {
+    /// Gives the stage that a new deployment of an API has taken back to the earlier deployment. AWS would delete it with the new one.
+    pub(super) async fn hand_stage_back(
+        &self,
+        id: &str,
+        new: &ResourceState,
+        replaced: Option<&ResourceState>,
+    ) -> Result<End> {
+        let Some(stage) = facts(new.resource_type()).served_stage else { return Ok(End::Done) };
+        let Some(identifier) = (stage.identifier)(new.properties()) else { return Ok(End::Done) };
+        let has_served = |state: &&ResourceState| {
+            state.resource_type() == new.resource_type()
+                && !state.has_same_id(new)
+                && (stage.identifier)(state.properties()).as_ref() == Some(&identifier)
+        };
+        let earlier = replaced
+            .into_iter()
+            .chain(self.record().resources().map(|(_, state)| state))
+            .find(has_served)
+            .cloned();
+        let Some(earlier) = earlier else { return Ok(End::Done) };
+        let deployment =
+            schema::reference(earlier.resource_type(), &self.identifier(&earlier), &earlier.model());
+        let request = Request {
+            identifier: Some(identifier),
+            body: json!([{ "op": "add", "path": "/DeploymentId", "value": deployment }]),
+            ..Request::new(Operation::Update, id, stage.type_name, Vec::new())
+        };
+        self.call(request, None).await
+    }
+
+    /// Notes in the other companions of the same resource that the handler of this one is about to remove their settings too.
+    pub(super) async fn note_shared_setting(&self, id: &str, deleted: &ResourceState) -> Result<()> {
+        let type_name = deleted.resource_type();
+        let Some((setting, companion)) = facts(type_name).shared_setting.zip(companion(type_name)) else {
+            return Ok(());
+        };
+        let mut changes = Vec::new();
+        for (other, state) in self.record().resources() {
+            let is_neighbour = other != id
+                && state.resource_type() == type_name
+                && companion.has_same_target(state.properties(), deleted.properties());
+            if is_neighbour {
+                let mut state = state.clone();
+                state.add_changed_by_hand([setting]);
+                changes.push(put(other, state));
+            }
+        }
+        if !changes.is_empty() {
+            self.change(changes).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes those settings again, after all deletes.
+    pub(super) async fn write_shared_settings(&self) -> Result<End> {
+        let has_lost_setting = |state: &ResourceState| {
+            state.changed_by_hand().any(|name| facts(state.resource_type()).shared_setting == Some(name))
+        };
+        let ids: Vec<String> = self
+            .record()
+            .resources()
+            .filter(|(_, state)| has_lost_setting(state))
+            .map(|(id, _)| id.to_owned())
+            .collect();
+        for id in ids {
+            finish!(self.recover_calls(&id, true).await?);
+            if let Some(state) = self.resource(&id).filter(has_lost_setting) {
+                finish!(self.update(&Target::of_state(&id, &state)?, &state).await?);
+            }
+        }
+        Ok(End::Done)
+    }
+}
