@@ -91,3 +91,18 @@ fn a_rollback_gives_the_user_of_a_hidden_value_what_the_restored_resource_return
     assert_eq!(world.deploy(app(1)).word(), "unchanged");
     assert_eq!(world.find("hidden-value-"), [""; 0]);
 }
+
+#[test]
+fn a_search_for_secrets_does_not_ask_for_one_that_a_plan_has_yet_to_create() {
+    let world = world();
+    let reference = json!({ "Fn::Sub": "{{resolve:secretsmanager:${S}:SecretString:::}}" });
+    let app = Stack::with(
+        "Unborn",
+        &json!({ "S": { "Type": "AWS::SecretsManager::Secret" }, "P": setting(&reference) }),
+    );
+    world.deploy_with(app, json!({ "options": { "dryRun": true } })).output();
+    let rule = cdkd_fault_proxy::FaultRule::on("secretsmanager", "ListSecretVersionIds").body("known after");
+    let refusal = world.rule(rule.answer(400, "ValidationException", "Invalid name."));
+    world.run("cdkd-scrub", &json!({ "dryRun": true })).output();
+    assert_eq!(refusal.fired(), 0);
+}

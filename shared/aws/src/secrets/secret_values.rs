@@ -234,6 +234,11 @@ fn place(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Opt
     }
     // Text that does not have the form of a reference was never resolved.
     let Ok(reference) = reference::parse(token) else { return Ok(None) };
+    // Neither was one in a plan whose secret is `(known after …)`. AWS would refuse such a name.
+    let (Reference::SecretsManager { id: name, .. } | Reference::Parameter { name, .. }) = &reference;
+    if !name.trim().chars().all(|letter| letter.is_ascii_alphanumeric() || "/_+=.@-!:".contains(letter)) {
+        return Ok(None);
+    }
     let own = secret.region.as_deref().map_or_else(|| Ok(region.clone()), str::parse)?;
     let region = reference.home().map_or(Ok(own), |home| home.region.parse())?;
     Ok(Some(match reference {
