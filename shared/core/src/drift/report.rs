@@ -169,7 +169,7 @@ impl Report {
     ///
     /// # Errors
     /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has changed and `fail` is
-    /// true. With `fail`, a resource that could not be read makes the check incomplete, too.
+    /// true. With `fail`, a busy stack or a resource that could not be read makes the check incomplete, too.
     pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
         let drifted: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
         let stacks = drifted.iter().take(LISTED).map(|stack| {
@@ -217,6 +217,17 @@ impl Report {
             );
             return Err(Error::new(Code::DriftCheckIncomplete, message)
                 .hint("let the role `cdkd-exec` read them, and run `cdkdctl drift` again")
+                .detail("answer", response));
+        }
+        let busy: Vec<String> =
+            self.stacks.iter().filter(|stack| stack.busy).map(|stack| stack.key.to_string()).collect();
+        if fail && !busy.is_empty() {
+            let message = format!(
+                "a run was in progress on {}, so nothing was compared there",
+                abridged(&busy, 5, ", ")
+            );
+            return Err(Error::new(Code::DriftCheckIncomplete, message)
+                .hint("wait for the run, and run `cdkdctl drift` again")
                 .detail("answer", response));
         }
         Ok(response)
@@ -386,5 +397,13 @@ mod tests {
         let failed = CheckedStack::failed(key, &Error::new(Code::InvalidState, "no record"));
         let report = Report { stacks: vec![changed(), failed], warnings: vec![] };
         assert_eq!(report.respond(false, "r", "t").unwrap_err().code(), Code::DriftCheckIncomplete);
+    }
+
+    #[test]
+    fn a_busy_stack_does_not_pass_a_check_that_is_to_fail() {
+        let report =
+            Report { stacks: vec![stack("A"), CheckedStack { busy: true, ..stack("B") }], warnings: vec![] };
+        assert!(report.respond(false, "", "").is_ok());
+        assert_eq!(report.respond(true, "", "").unwrap_err().code(), Code::DriftCheckIncomplete);
     }
 }
