@@ -10,6 +10,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Recorded;
 use cdkd_core::run::documents::adoption::how_to_undo;
 use cdkd_core::run::documents::config::StackConfig;
+use cdkd_core::schema::is_expanded;
 use cdkd_core::state::Record;
 use cdkd_core::template::Resources as _;
 use cdkd_core::{Code, Error, Result};
@@ -138,7 +139,9 @@ pub(crate) async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) ->
                 // An earlier run may have taken it over.
                 let is_own = key == one.key && logical_id == one.logical_id;
                 let reference = || Recorded(&loaded.record).reference(logical_id);
+                // The name of a policy is unique only within its role. The apply looks for the owners of its parts.
                 !is_own
+                    && !is_expanded(&one.type_name)
                     && key.region == one.key.region
                     && state.resource_type() == one.type_name
                     && reference().as_plain() == Some(&one.physical_id)

@@ -36,7 +36,10 @@ fn an_existing_policy_is_overwritten_only_after_its_import() {
     let app = |name: &str| stack(name, &json!("x"), &policy(&url, name));
     let import = |name: &str| world.deploy_with(app(name), json!({ "adopt": { name: { "Policy": url } } }));
     world.try_deploy(app("Importer")).refused("ProvisioningFailed");
-    import("Importer").output();
+    world
+        .deploy_with(app("Importer"), json!({ "adopt": { "Importer": { "Policy": "another" } } }))
+        .refused("CannotAdopt");
+    assert!(import("Importer").says("no rollback restores"));
     assert!(has_statement(&world, &url, "ByHand"));
     world.deploy(app("Importer"));
     assert_eq!(world.deploy(app("Importer")).word(), "unchanged");

@@ -193,8 +193,16 @@ pub fn adopt_existing(
             let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{logical_id}`"));
             return Some(near.into_iter().fold(error, Error::hint));
         };
-        // The template says on which roles, queues or topics a policy is, so no id has to lead to it.
+        // The template says on which roles, queues or topics a policy is, so the id only confirms that.
         if step.provisioner.has_parts() {
+            let names_it = |name: &&str| crate::json::strings(&step.desired[name]).any(|text| text == physical_id);
+            if !["Queues", "Topics", "PolicyName"].iter().any(names_it) {
+                let message = format!("`{physical_id}` is neither a queue or a topic of `{logical_id}`, nor its `PolicyName`");
+                return Some(Error::new(Code::CannotAdopt, message).place(&place));
+            }
+            plan.warnings.push(format!(
+                "the next deploy overwrites the policy of `{logical_id}`, and no rollback restores its present statements"
+            ));
             take_over(step, physical_id);
             return None;
         }
