@@ -9,6 +9,7 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake};
 use cdkd_core::references::export_state::DroppedExports;
+use cdkd_core::revision::history::Before;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
@@ -120,8 +121,9 @@ pub(crate) async fn deploy(
 async fn add_moves_to_histories(invocation: &Invocation, plan: &RunPlan<'_>) -> Result<()> {
     let mut entries = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
-        if plan.moves.involve(stack.key()) && !stack.record.is_new() {
+        if plan.moves.involve(stack.key()) {
             let entry = StoredEntry::of(plan.config, stack, &planned.plan)?;
+            let entry = entry.filter(|(key, _)| matches!(key.before, Before::Revision(_)));
             entries.extend(entry.map(|(key, entry)| (stack.key(), key, entry)));
         }
     }

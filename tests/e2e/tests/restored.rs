@@ -458,4 +458,15 @@ fn a_rename_is_undone_in_a_stack_whose_turn_has_not_come() {
     world.deploy_with(app("New"), json!({ "moveResources": "auto" })).refused("ProvisioningFailed");
     run(world.aws.api(), &["rollback", "UnreachedLater", "--yes"]).shows("UnreachedLater");
     assert!(has_marker(&world, "UnreachedLater", "Old", &url));
+
+    mark(&world, "UnreachedLater", "Old");
+    let into_new_stack = App::from([
+        stack("UnreachedFirst", &json!("beside a new stack"), &json!({})),
+        stack("UnreachedLater", &json!("x"), &json!({})).after(&["UnreachedFirst"]),
+        Stack::with("UnreachedNew", &json!({ "Old": queue() })).after(&["UnreachedFirst"]),
+    ]);
+    world.fail(cdkd_e2e::PARAMETER, "UPDATE", "beside a new stack");
+    world.deploy_with(into_new_stack, json!({ "moveResources": "auto" })).refused("ProvisioningFailed");
+    run(world.aws.api(), &["rollback", "Unreached*", "--yes"]).shows("UnreachedLater");
+    assert!(has_marker(&world, "UnreachedLater", "Old", &url));
 }
