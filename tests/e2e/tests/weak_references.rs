@@ -255,10 +255,11 @@ fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
     };
     world.deploy(app("handed-first"));
     let first = world.held("HandedTop");
+    let alone = json!({ "stacks": ["HandedBase"], "options": { "dryRun": true } });
+    assert!(world.deploy_with(app("handed-second"), alone.clone()).says("may still use the old resources"));
     world.fail(cdkd_e2e::PARAMETER, "UPDATE", "HandedTop");
     world.try_deploy(app("handed-second")).refused("ProvisioningFailed");
     assert!(world.held("HandedTop") == first && world.queue_lives(&first));
-    let alone = json!({ "stacks": ["HandedBase"], "options": { "dryRun": true } });
     assert!(world.deploy_with(app("handed-second"), alone).says("may still use the old resources"));
     world.deploy(app("handed-second"));
     assert!(world.queue_lives(&world.held("HandedTop")) && !world.queue_lives(&first));
@@ -269,21 +270,23 @@ fn a_resource_stays_for_a_dependent_stack_that_has_its_name_from_a_parameter() {
 #[test]
 fn a_resource_stays_also_if_an_importer_writes_that_parameter() {
     let world = cdkd_e2e::world_of_cloud_control();
-    let app = |queue: &str| {
+    let app = |queue: &str, id: &str| {
         let mut published = setting(&cdkd_e2e::import("Relayed"));
         published["Properties"]["Name"] = json!("/relayed/queue");
         let user = setting(&json!("{{resolve:ssm:/relayed/queue}}"));
         App::from([
             cdkd_e2e::producer_of("RelayedBase", &["Relayed"], &json!({ "QueueName": queue }), &json!({})),
             Stack::with("RelayedMiddle", &json!({ "Published": published })),
-            Stack::with("RelayedTop", &json!({ "P": user })).after(&["RelayedMiddle"]),
+            Stack::with("RelayedTop", &json!({ id: user })).after(&["RelayedMiddle"]),
         ])
     };
-    world.deploy(app("relayed-first"));
+    world.deploy(app("relayed-first", "P"));
     let first = world.physical_id("RelayedBase", "Q");
-    world.fail(cdkd_e2e::PARAMETER, "UPDATE", "RelayedTop");
-    world.try_deploy(app("relayed-second")).refused("ProvisioningFailed");
-    assert!(world.queue_lives(&first));
-    world.deploy(app("relayed-second"));
+    for (id, operation) in [("P", "UPDATE"), ("Renamed", "CREATE")] {
+        world.fail(cdkd_e2e::PARAMETER, operation, "RelayedTop");
+        world.try_deploy(app("relayed-second", id)).refused("ProvisioningFailed");
+        assert!(world.queue_lives(&first), "{id}");
+    }
+    world.deploy(app("relayed-second", "Renamed"));
     assert!(!world.queue_lives(&first));
 }

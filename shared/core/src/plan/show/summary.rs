@@ -105,8 +105,14 @@ fn moves(plans: &[StackView]) -> IndexSet<String> {
 fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     let lost = plan.resources.iter().filter(|resource| resource.loses_data);
     lost.map(|resource| {
+        // An earlier resource of the same construct may wait for its delete.
+        let has_twin = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
+        let which = match &resource.identifier {
+            Some(identifier) if has_twin => format!(" `{identifier}`"),
+            _ => String::new(),
+        };
         format!(
-            "{} ({}): {}",
+            "{} ({}{which}): {}",
             full_name(plan, resource),
             resource.type_name,
             risk(resource).unwrap_or_default()

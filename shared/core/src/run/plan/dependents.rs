@@ -13,6 +13,7 @@ use crate::name::RecordKey;
 use crate::plan::Step;
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::removed::RemovedResources;
+use crate::resource_types::facts;
 use crate::state::Record;
 
 /// The resources of a dependent stack that have to get other values before a clean-up.
@@ -39,7 +40,11 @@ impl Users {
     pub fn check(&self, record: &Record, producer: &RecordKey, removed: &RemovedResources) -> Result<()> {
         let is_outdated =
             |id: &&String| record.view(id).is_some_and(|state| names_any(state.properties(), removed));
-        let Some(id) = self.ids.iter().find(is_outdated) else { return Ok(()) };
+        // These have left the template that the stack has published, and only wait for its own clean-up.
+        let left_over = record.deploy().unwrap_or_default().left_over;
+        let Some(id) = self.ids.iter().filter(|id| !left_over.contains(id)).find(is_outdated) else {
+            return Ok(());
+        };
         let message = format!(
             "{producer} keeps its old resources, because `{id}` of {} still names one of them",
             self.key
@@ -48,8 +53,18 @@ impl Users {
     }
 }
 
+impl StackPlan {
+    /// Whether the plan deletes what an SSM parameter of the stack has named, or what an earlier deploy may have kept for others.
+    pub(super) fn may_strand_dependents(&self) -> bool {
+        let is_parameter = |step: &&Step| facts(&step.type_name).parameter_name.is_some();
+        let parameters = self.plan().steps().filter(is_parameter).filter_map(|step| step.before.as_ref());
+        let values: Value = parameters.map(|state| state.properties()["Value"].clone()).collect();
+        self.deletes_leftovers() || self.may_delete() && names_any(&values, &self.removed())
+    }
+}
+
 impl RunPlan<'_> {
-    /// Returns the resources in later stacks that the run updates, so that they no longer name what a stack deletes.
+    /// Returns the resources in later stacks that the run updates or removes, so that they no longer name what a stack deletes.
     pub(super) fn users(&self, stack: &StackPlan) -> Vec<Users> {
         if !stack.may_delete() {
             return Vec::new();
@@ -58,7 +73,7 @@ impl RunPlan<'_> {
         let dependents = self.edges.dependents([stack.key()]);
         let users_in = |other: &StackPlan| {
             let lets_go = |step: &&Step| has_used(step, &removed) && !names_any(&step.desired, &removed);
-            let ids = other.plan().applies.iter().filter(lets_go).map(|step| step.id.clone()).collect();
+            let ids = other.plan().steps().filter(lets_go).map(|step| step.id.clone()).collect();
             Users { key: other.key().clone(), ids }
         };
         let others =
@@ -66,10 +81,10 @@ impl RunPlan<'_> {
         others.map(users_in).filter(|users| !users.ids.is_empty()).collect()
     }
 
-    /// Warns if a stack deletes what an earlier deploy has left, while stacks that may have kept it there are not in the run.
+    /// Names the stacks outside of the run that depend on one which [may strand them](StackPlan::may_strand_dependents).
     pub(super) fn warning_of_dependents(&self, stack: &StackPlan, edges: &Edges) -> Option<String> {
         let dependents = self.outside_dependents(stack.key(), edges, &[EdgeKind::Order]);
-        (!dependents.is_empty() && stack.deletes_leftovers()).then(|| {
+        (!dependents.is_empty() && stack.may_strand_dependents()).then(|| {
             format!(
                 "these stacks depend on {}, and may still use the old resources that it deletes now: {}",
                 stack.key(),

@@ -354,7 +354,11 @@ impl RunPlan<'_> {
                 ReaderEffect::Outdated => "keeps the old value until it is deployed again",
                 ReaderEffect::Loses => "may be left with the name of something that is gone",
             };
-            format!("{name} ({region}) reads the output `{output}` of {}, and {consequence}", stack.key())
+            let source = if output.contains('.') { ", which may pass on a value of" } else { " of" };
+            format!(
+                "{name} ({region}) reads the output `{output}`{source} {}, and {consequence}",
+                stack.key()
+            )
         };
         // The plan of the stack warns of those in CloudFormation.
         let readers = self.affected_readers(stack, around).into_iter();

@@ -88,7 +88,7 @@ impl RunPlan<'_> {
                     questions.all_records |= shows_consumers
                         || shows_readers
                         || stack.disturbs_outputs()
-                        || stack.deletes_leftovers();
+                        || stack.may_strand_dependents();
                 }
                 Work::Destroy(destruction) => {
                     let partners = former_stacks(key, stack.record()).into_iter();
