@@ -48,12 +48,16 @@ impl Engine<'_> {
         let Some((setting, companion)) = facts(type_name).shared_setting.zip(companion(type_name)) else {
             return Ok(());
         };
+        let is_doomed = |id: &str| {
+            self.to_delete.borrow().iter().any(|doomed| doomed.logical_id == id && !doomed.is_pending)
+        };
         let mut changes = Vec::new();
         for (other, state) in self.record().resources() {
             let is_neighbour = other != id
                 && state.resource_type() == type_name
                 && companion.has_same_target(state.properties(), deleted.properties());
-            if is_neighbour {
+            // The note would put one back on record that is being deleted at the same time.
+            if is_neighbour && !is_doomed(other) {
                 let mut state = state.clone();
                 state.add_changed_by_hand([setting]);
                 changes.push(put(other, state));
