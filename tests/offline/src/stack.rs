@@ -24,7 +24,7 @@ impl Imports for AllImports {
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
-        Ok(Node::text(format!("output-{}", read.output)))
+        Ok(Node::text(format!("output-{}-{}", read.source.stack, read.output)))
     }
 }
 
