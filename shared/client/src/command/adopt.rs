@@ -272,7 +272,11 @@ impl Import {
             return Ok(());
         }
         // Unlike `cdk import`, this also deploys the other changes of the app.
-        let approver = Approver { approval: Some(Approval::AnyChange), is_agreed: self.yes };
+        let approver = Approver {
+            approval: Some(Approval::AnyChange),
+            is_agreed: self.yes,
+            is_installation_proven: false,
+        };
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?.succeeded()?;
         terminal.print(&show::result(&ended, output.json, terminal));
         Ok(())

@@ -31,6 +31,8 @@ pub struct Approver {
     pub approval: Option<Approval>,
     /// Whether all changes are approved in advance.
     pub is_agreed: bool,
+    /// Whether an earlier deploy has shown that the installation obeys the same input, such as its refusal of data loss.
+    pub is_installation_proven: bool,
 }
 
 impl Approver {
@@ -107,7 +109,7 @@ fn needs_review(input: &StartDeploy) -> bool {
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     let plans_first = approver.asks(terminal)
         || approver.demanded() != Approval::Never
-        || needs_review(&request.input)
+        || needs_review(&request.input) && !approver.is_installation_proven
         || request.has_other_accounts();
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;

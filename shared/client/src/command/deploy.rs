@@ -3,7 +3,7 @@
 use std::num::NonZero;
 use std::path::PathBuf;
 
-use cdkd_client::{Client, Error, Result};
+use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
@@ -97,14 +97,16 @@ impl Deploy {
         } else if self.dry_run {
             Box::pin(Plan { planning: self.planning, ..Plan::default() }.run(output, terminal)).await
         } else {
-            Box::pin(self.once(&Standby::default(), output, terminal)).await.map(drop)
+            Box::pin(self.once(&Standby::default(), None, output, terminal)).await.map(drop)
         }
     }
 
     /// Deploys, and prints what became of it. Returns the client and the result of the run, unless only commands are printed.
+    /// `earlier` is the client with which this command has deployed before.
     pub async fn once(
         &self,
         standby: &Standby,
+        earlier: Option<&Client>,
         output: &Output,
         terminal: &Terminal,
     ) -> Result<Option<(Client, ResultView)>> {
@@ -113,7 +115,10 @@ impl Deploy {
             None => Box::pin(self.planning.request_with(standby, output, terminal)).await?,
         };
         let outputs_file = request.setting(|settings| self.outputs_file(settings))?;
-        let approver = self.complete(&mut request)?;
+        let mut approver = self.complete(&mut request)?;
+        approver.is_installation_proven = earlier.is_some_and(|earlier| {
+            earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
+        });
         // Saving a file is no consent to the loss of data.
         if self.watch && !approver.asks(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
@@ -163,7 +168,11 @@ impl Deploy {
         let of_settings = of_environment
             .or(approval)
             .filter(|setting| of_prune.is_none() || *setting == Approval::AnyChange);
-        Ok(Approver { approval: self.require_approval.or(of_settings).or(of_prune), is_agreed: self.yes })
+        Ok(Approver {
+            approval: self.require_approval.or(of_settings).or(of_prune),
+            is_agreed: self.yes,
+            is_installation_proven: false,
+        })
     }
 }
 

@@ -140,7 +140,11 @@ impl Rollback {
             request.input.rollback_to = Some(self.target_of_app(&request.client, output, terminal).await?);
         }
         let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
-        let approver = Approver { approval: self.require_approval.or(Some(default)), is_agreed: self.yes };
+        let approver = Approver {
+            approval: self.require_approval.or(Some(default)),
+            is_agreed: self.yes,
+            is_installation_proven: false,
+        };
         if output.print {
             request.input.options.require_approval = approver.demanded();
             request.print(output, terminal);

@@ -32,10 +32,15 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
     let mut logs = Logs { functions: FunctionLogs::since(now()), client: None, failure: None };
     let mut deployed = files.stamps();
     let standby = Standby::default();
+    let mut earlier = None;
     loop {
-        match Box::pin(deploy.once(&standby, output, terminal)).await {
-            Ok(Some((client, result))) if !deploy.no_logs => logs.add(client, &result, terminal).await,
-            Ok(_) => {}
+        let mut to_follow = None;
+        match Box::pin(deploy.once(&standby, earlier.as_ref(), output, terminal)).await {
+            Ok(Some((client, result))) => {
+                earlier = Some(client.clone());
+                to_follow = (!deploy.no_logs).then_some((client, result));
+            }
+            Ok(None) => {}
             Err(error) if error.is(Code::StillRunning) => return Err(error),
             Err(error) => terminal.show_error(&error),
         }
@@ -46,8 +51,15 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
         if let Ok(app) = deploy.planning.selection.of.app() {
             standby.prepare(&app, output);
         }
+        let waiting = async {
+            // The functions are looked up while the next synthesis is being prepared.
+            if let Some((client, result)) = to_follow {
+                logs.add(client, &result, terminal).await;
+            }
+            next_change(&files, &deployed, &mut logs, terminal).await
+        };
         deployed = tokio::select! {
-            stamps = next_change(&files, &deployed, &mut logs, terminal) => stamps,
+            stamps = Box::pin(waiting) => stamps,
             () = interrupts.pressed() => {
                 // This ends the prepared synthesis, and removes its folder.
                 drop(standby);
