@@ -62,9 +62,7 @@ impl<'t> Reference<'t> {
                 if kind.is_some_and(|kind| kind != "SecretString") {
                     return invalid("can only read the `SecretString` of a secret");
                 }
-                if stage.is_some() && version.is_some() {
-                    return invalid("has a version stage and a version id, but may have only one of them");
-                }
+                // The guide forbids a stage beside a version, but CloudFormation accepts both (cloudformation-coverage-roadmap, 1976).
                 if fields.any(|field| !field.is_empty()) {
                     return invalid(
                         "has more parts than secret, `SecretString`, key, version stage and version id",
@@ -157,7 +155,7 @@ mod tests {
             (format!("{ARN}:SecretString:pw::"), secret(ARN, Some("pw"), None, None)),
             (format!("{ARN}:SecretString:::"), secret(ARN, None, None, None)),
             ("db:SecretBinary".to_owned(), Err(())),
-            ("db:SecretString:pw:STAGE:v1".to_owned(), Err(())),
+            ("db:SecretString:pw:STAGE:v1".to_owned(), secret("db", Some("pw"), Some("STAGE"), Some("v1"))),
             ("db:SecretString:pw:::x".to_owned(), Err(())),
             (":SecretString".to_owned(), Err(())),
         ];
