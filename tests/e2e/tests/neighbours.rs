@@ -5,9 +5,13 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use cdkd_e2e::{Handler, PARAMETER, Stack, setting, success, world_of_cloud_control};
+use cdkd_e2e::{App, Handler, PARAMETER, Stack, setting, success, world_of_cloud_control};
+use cdkd_test_support::{Json, Query};
 use http::Method;
 use serde_json::{Value, json};
+
+use crate::nested::nested;
+use crate::restored::retained;
 
 fn last_after(id: &str, text: &str) -> Value {
     let mut last = setting(&json!(text));
@@ -23,7 +27,10 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
         let body = json!({ "swagger": "2.0", "info": { "title": "served" }, "paths": { path: method } });
         let resources = json!({
             "Api": { "Type": "AWS::ApiGateway::RestApi", "Properties": { "Name": "served", "Body": body } },
-            id: { "Type": "AWS::ApiGateway::Deployment", "Properties": { "RestApiId": { "Ref": "Api" }, "StageName": "prod" } },
+            id: {
+                "Type": "AWS::ApiGateway::Deployment", "DeletionPolicy": if id == "Retained" { "Retain" } else { "Delete" },
+                "Properties": { "RestApiId": { "Ref": "Api" }, "StageName": "prod" },
+            },
             "P": last_after(id, &format!("serves {path}")),
         });
         Stack::with("Served", &resources)
@@ -41,6 +48,22 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
         assert!(failed.says("rolledBack"), "{}", failed.outcome);
         assert_eq!(served(), first);
     }
+
+    // The clean-up of a revert hands it over too.
+    world.fail(PARAMETER, "UPDATE", "serves /new");
+    world
+        .deploy_with(app("Second", "/new"), json!({ "options": { "rollback": false } }))
+        .refused("ProvisioningFailed");
+    assert_ne!(served(), first);
+    world.deploy(app("First", "/old"));
+    assert_eq!(served(), first);
+
+    // A deployment that a rollback has retained no longer has the stage.
+    world.fail(PARAMETER, "UPDATE", "serves /new");
+    assert!(world.try_deploy(app("Retained", "/new")).says("rolledBack"));
+    assert_eq!(served(), first);
+    world.deploy(app("Retained", "/new"));
+    assert_ne!(served(), first);
 }
 
 #[test]
@@ -59,10 +82,15 @@ fn notifications_survive_the_delete_of_their_earlier_resource() {
         }
         Some(success(event, event["LogicalResourceId"].as_str().unwrap(), &json!({})))
     });
-    let app = |id: &str| {
+    let notifications = |id: &str| {
         let properties = json!({ "ServiceToken": handler.token, "BucketName": "theirs", "NotificationConfiguration": { "Prefix": id } });
-        let notifications = json!({ "Type": "Custom::S3BucketNotifications", "Properties": properties });
-        Stack::with("Notified", &json!({ id: notifications, "P": last_after(id, &format!("notifies {id}")) }))
+        json!({ "Type": "Custom::S3BucketNotifications", "Properties": properties })
+    };
+    let app = |id: &str| {
+        Stack::with(
+            "Notified",
+            &json!({ id: notifications(id), "P": last_after(id, &format!("notifies {id}")) }),
+        )
     };
     let prefixes = || Vec::from_iter(live.lock().unwrap().clone());
     world.deploy(app("Old"));
@@ -72,6 +100,71 @@ fn notifications_survive_the_delete_of_their_earlier_resource() {
     world.deploy(app("New"));
     assert_eq!(prefixes(), ["New"]);
     assert_eq!(world.deploy(app("New")).word(), "unchanged");
+
+    // Another delete of the same clean-up fails.
+    world.deploy(Stack::with("Notified", &json!({ "New": notifications("New"), "P": setting(&json!("apart")) })));
+    let last = Stack::with("Notified", &json!({ "Last": notifications("Last") }));
+    world.fail(PARAMETER, "DELETE", &world.physical_id("Notified", "P"));
+    assert!(world.try_deploy(last).says("deletesPending"));
+    assert_eq!(prefixes(), ["Last"]);
     world.destroy("Notified");
     assert_eq!(prefixes(), [""; 0]);
+}
+
+#[test]
+fn a_rollback_keeps_what_a_handler_needs_for_a_pending_delete() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api().clone();
+    // The handler works only while its setting exists, and has the right value.
+    let handler = Handler::new(&world, "stubborn", move |event| {
+        let works = api.parameter("/stubborn/key").unwrap().is_some_and(|found| found["Value"] == "right");
+        Some(success(
+            event,
+            "half-made",
+            &if works { json!({}) } else { json!({ "Status": "FAILED", "Reason": "no key" }) },
+        ))
+    });
+    let resources = json!({
+        "Key": { "Type": PARAMETER, "Properties": { "Name": "/stubborn/key", "Type": "String", "Value": "wrong" } },
+        "Thing": { "Type": "Custom::Thing", "DependsOn": "Key", "Properties": { "ServiceToken": handler.token } },
+    });
+    world.try_deploy(Stack::with("Stubborn", &resources)).refused("ProvisioningFailed");
+    let api = world.aws.api();
+    assert!(api.parameter("/stubborn/key").unwrap().is_some());
+    api.json(
+        Json::Ssm,
+        "PutParameter",
+        &json!({ "Name": "/stubborn/key", "Type": "String", "Value": "right", "Overwrite": true }),
+    )
+    .unwrap();
+    world.destroy("Stubborn");
+    assert!(api.parameter("/stubborn/key").unwrap().is_none());
+}
+
+#[test]
+fn a_policy_in_a_retained_nested_stack_is_written_again_after_its_role_was_undone() {
+    let world = world_of_cloud_control();
+    let document = |statement: Value| json!({ "Version": "2012-10-17", "Statement": [statement] });
+    let trust = document(
+        json!({ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }),
+    );
+    let reads = document(json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" }));
+    let inner = json!({ "Resources": { "Policy": {
+        "Type": "AWS::IAM::Policy", "Properties": { "PolicyName": "reads", "Roles": ["undone"], "PolicyDocument": reads },
+    } } });
+    let app = || {
+        let mut child = retained(nested("inner.json", &json!({})));
+        child["DependsOn"] = json!("Role");
+        let role = json!({ "Type": "AWS::IAM::Role", "Properties": { "RoleName": "undone", "AssumeRolePolicyDocument": trust } });
+        let resources = json!({ "Role": role, "Inner": child, "P": last_after("Inner", "after the policy") });
+        App::from(Stack::with("KeptPolicy", &resources)).file("inner.json", inner.to_string().as_bytes())
+    };
+    world.fail(PARAMETER, "CREATE", "after the policy");
+    world.try_deploy(app()).refused("ProvisioningFailed");
+    world.deploy(app());
+    world
+        .aws
+        .api()
+        .query(Query::Iam, "GetRolePolicy", &[("RoleName", "undone"), ("PolicyName", "reads")])
+        .unwrap();
 }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::apply::Deploy;
 use super::engine::{Engine, RecordedResource, finish, put};
+use super::stages::served_stage;
 use super::target::Target;
 use crate::error::{Error, Result};
 use crate::json;
@@ -108,6 +109,7 @@ impl Deploy<'_> {
         let mark = (!target.by_type.can_import()).then(mark);
         state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
         self.note_sources(target, &mut state);
+        engine.outrank_deployments(&mut state);
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             state.set_physical_id(&physical_id);
         }
@@ -133,6 +135,8 @@ impl Engine<'_> {
                 && state.resource_type() == target.type_name()
                 && !state.is_unfinished()
                 && !is_outdated(state)
+                // Only a create takes the stage.
+                && served_stage(state).is_none()
                 && !choose(Subject::Existing(state)).is_opaque()
                 && !matches!(target.required_change(state), RequiredChange::Replace { .. })
                 && !target.schema.may_replace(state.properties(), &target.desired);

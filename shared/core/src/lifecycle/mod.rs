@@ -22,6 +22,7 @@ mod recover;
 mod remains;
 mod restore;
 mod snapshots;
+mod stages;
 mod step_log;
 mod steps;
 mod target;

@@ -1,47 +1,13 @@
 //! The delete of some resources takes something along that another one of the stack still needs.
 
-use serde_json::json;
-
 use super::engine::{Engine, finish, put};
 use super::target::Target;
 use crate::error::Result;
-use crate::protocol::call::{End, Request};
+use crate::protocol::call::End;
 use crate::resource_types::{companion, facts};
-use crate::schema;
-use crate::services::Operation;
 use crate::state::ResourceState;
 
 impl Engine<'_> {
-    /// Gives the stage that a new deployment of an API has taken back to the earlier deployment. AWS would delete it with the new one.
-    pub(super) async fn hand_stage_back(
-        &self,
-        id: &str,
-        new: &ResourceState,
-        replaced: Option<&ResourceState>,
-    ) -> Result<End> {
-        let Some(stage) = facts(new.resource_type()).served_stage else { return Ok(End::Done) };
-        let Some(identifier) = (stage.identifier)(new.properties()) else { return Ok(End::Done) };
-        let has_served = |state: &&ResourceState| {
-            state.resource_type() == new.resource_type()
-                && !state.has_same_id(new)
-                && (stage.identifier)(state.properties()).as_ref() == Some(&identifier)
-        };
-        let earlier = replaced
-            .into_iter()
-            .chain(self.record().resources().map(|(_, state)| state))
-            .find(has_served)
-            .cloned();
-        let Some(earlier) = earlier else { return Ok(End::Done) };
-        let deployment =
-            schema::reference(earlier.resource_type(), &self.identifier(&earlier), &earlier.model());
-        let request = Request {
-            identifier: Some(identifier),
-            body: json!([{ "op": "add", "path": "/DeploymentId", "value": deployment }]),
-            ..Request::new(Operation::Update, id, stage.type_name, Vec::new())
-        };
-        self.call(request, None).await
-    }
-
     /// Notes in the other companions of the same resource that the handler of this one is about to remove their settings too.
     pub(super) async fn note_shared_setting(&self, id: &str, deleted: &ResourceState) -> Result<()> {
         let type_name = deleted.resource_type();

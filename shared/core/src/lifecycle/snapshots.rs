@@ -13,7 +13,7 @@ use crate::protocol::call::End;
 use crate::provider::Fault;
 use crate::resource_types::snapshot;
 use crate::run::planning::retirement;
-use crate::run::steps::apply::Work;
+use crate::run::steps::apply::{Work, is_raised};
 use crate::services::lambda_version::names_other_version;
 use crate::state::ResourceState;
 use crate::state::tree::parts;
@@ -120,12 +120,15 @@ impl Engine<'_> {
         {
             return Ok(Worked::More { deletes: 0 });
         }
-        let worked = self.delete_all(deletes()?).await?;
-        if matches!(worked, Worked::Done { .. })
-            && Box::pin(self.write_shared_settings()).await? == End::Later
-        {
+        let worked = self.delete_all(deletes()?).await;
+        // If a delete fails, the others have still been made.
+        let has_ended = worked
+            .as_ref()
+            .map_or_else(|error| !is_raised(error), |worked| matches!(worked, Worked::Done { .. }));
+        if has_ended && Box::pin(self.write_shared_settings()).await? == End::Later {
             return Ok(Worked::More { deletes: 0 });
         }
+        let worked = worked?;
         let is_outdated = |(_, state): (&str, &ResourceState)| has_leftovers(state);
         if !matches!(worked, Worked::Done { .. }) || !self.record().resources().any(is_outdated) {
             return Ok(worked);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::create::Name;
 use super::engine::{Engine, RecordedResource, concerned, finish, put};
+use super::stages::served_stage;
 use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
@@ -15,6 +16,7 @@ use crate::protocol::rollback::{self, Undo, pending};
 use crate::provider::{Subject, choose};
 use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::safeguard::Safeguard;
+use crate::schedule::reachable;
 use crate::schema;
 use crate::state::tree::{NESTED, ancestors};
 use crate::state::{self, Change, Record, ResourceState};
@@ -210,15 +212,39 @@ impl Engine<'_> {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
-        finish!(Box::pin(self.hand_stage_back(id, state, None)).await?);
+        if self.is_needed_for_remnant(plan, id) {
+            return Ok(StepEnd::Unchanged);
+        }
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
         let is_retained =
             state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(plan, id);
+        if is_retained && served_stage(state).is_some() {
+            // The next deploy cannot continue with it, because only a create takes the stage.
+            return self.dispose(&own, DeletionPolicy::Retain).await;
+        }
         if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
             // The resource state stays too, so that the next deploy continues with it.
-            return Ok(self.change(own.becomes(orphaned(state))).await?.did(Work::Retain));
+            return Ok(self.change(own.becomes(orphaned(id, state))).await?.did(Work::Retain));
         }
         self.dispose(&own, DeletionPolicy::Delete).await
+    }
+
+    /// Whether a handler has yet to delete what its failed create has left, and may need a resource for that.
+    fn is_needed_for_remnant(&self, plan: &Plan, id: &str) -> bool {
+        let needs_handler = |left: &RecordedResource| {
+            left.remnant().is_some()
+                && schema::is_custom(left.state.resource_type())
+                && plan::is_deleted(&left.state)
+        };
+        let remnants: Vec<_> = self.waiting().into_iter().filter(needs_handler).collect();
+        if remnants.is_empty() {
+            return false;
+        }
+        let dependents = |id: &str| dependents_to_undo(&plan.applies, id);
+        let users = reachable(dependents(id), |id| dependents(id));
+        remnants.iter().any(|left| {
+            users.contains(&left.logical_id) && earlier_delete(plan, &left.logical_id, &left.state).is_none()
+        })
     }
 
     /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
@@ -275,7 +301,7 @@ impl Engine<'_> {
             None if is_gone => new.leaves(),
             None => vec![put(id, before.clone())],
         };
-        finish!(Box::pin(self.hand_stage_back(id, replacement, Some(before))).await?);
+        finish!(Box::pin(self.hand_stage_over(id, replacement, Some(before))).await?);
         let policies = [replace_policy, replacement.deletion_policy()];
         let did = if let Some(earlier) = earlier_delete(plan, id, replacement) {
             self.undo_revival(id, earlier, changes).await?
@@ -285,7 +311,7 @@ impl Engine<'_> {
                 && Safeguard::RetainOnRollback.is_on()
         {
             // The next deploy takes it into use, or names it and forgets it.
-            let mut state = orphaned(replacement);
+            let mut state = orphaned(id, replacement);
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             changes.push(Change::Later(pending(id, &state)));
             self.change(changes).await?.did(Work::Retain)
@@ -467,9 +493,10 @@ fn has_returned(plan: &Plan, id: &str, state: &ResourceState) -> bool {
 }
 
 /// Returns the state of a resource that a rollback retains. AWS may delete it together with what it is built on.
-fn orphaned(state: &ResourceState) -> ResourceState {
+fn orphaned(id: &str, state: &ResourceState) -> ResourceState {
     let mut state = state.clone();
-    if !state.dependencies().is_empty()
+    // The parameters of a nested stack may name anything.
+    if (!state.dependencies().is_empty() || ancestors(id).next().is_some())
         && !choose(Subject::Existing(&state)).is_opaque()
         && state.resource_type() != NESTED
     {

@@ -1,0 +1,68 @@
+//! A deployment of a REST API with a `StageName` takes that stage, and AWS deletes the stage with the deployment that it serves.
+//! Of the deployments that a stack keeps, the stage has to serve the one with the highest [rank](ResourceState::rank).
+
+use serde_json::json;
+
+use super::engine::{Engine, RecordedResource};
+use crate::error::Result;
+use crate::protocol::call::{End, Request};
+use crate::resource_types::facts;
+use crate::schema;
+use crate::services::Operation;
+use crate::state::ResourceState;
+
+/// Returns the type and the identifier of the stage that the create of a resource takes.
+pub(super) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
+    let served = facts(state.resource_type()).served_stage?;
+    Some((served.type_name, (served.identifier)(state.properties())?))
+}
+
+impl Engine<'_> {
+    /// Returns the other deployments of the stack that have the same stage.
+    fn rivals(&self, deployment: &ResourceState) -> Vec<RecordedResource> {
+        let Some(stage) = served_stage(deployment) else { return Vec::new() };
+        let is_rival = |(_, state): &(&str, &ResourceState)| {
+            !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
+        };
+        self.record()
+            .resources()
+            .filter(is_rival)
+            .map(|(id, state)| RecordedResource::live(id, state))
+            .collect()
+    }
+
+    /// Notes that a new deployment is the last one that has taken its stage.
+    pub(super) fn outrank_deployments(&self, new: &mut ResourceState) {
+        if let Some(highest) = self.rivals(new).iter().map(|rival| rival.state.rank()).max() {
+            new.set_rank(highest + 1);
+        }
+    }
+
+    /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.
+    pub(super) async fn hand_stage_over(
+        &self,
+        id: &str,
+        leaving: &ResourceState,
+        returning: Option<&ResourceState>,
+    ) -> Result<End> {
+        let Some((type_name, identifier)) = served_stage(leaving) else { return Ok(End::Done) };
+        let mut staying = self.rivals(leaving);
+        staying.retain(|rival| self.to_delete.borrow().iter().all(|doomed| !doomed.is(rival)));
+        let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
+        let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
+        let Some(heir) = candidates.max_by_key(|state| state.rank()) else { return Ok(End::Done) };
+        let deployment_id = |state: &ResourceState| {
+            json!(schema::reference(state.resource_type(), &self.identifier(state), &state.model()))
+        };
+        let stage = self.read(leaving, type_name, &identifier).await?;
+        if stage.is_none_or(|stage| stage["DeploymentId"] != deployment_id(leaving)) {
+            return Ok(End::Done);
+        }
+        let request = Request {
+            identifier: Some(identifier),
+            body: json!([{ "op": "add", "path": "/DeploymentId", "value": deployment_id(heir) }]),
+            ..Request::new(Operation::Update, id, type_name, Vec::new())
+        };
+        self.call(request, None).await
+    }
+}
