@@ -119,6 +119,10 @@ impl Deploy {
         approver.is_installation_proven = earlier.is_some_and(|earlier| {
             earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
+        if earlier.is_some() {
+            // The first deploy has replaced these resources.
+            request.input.recreate.clear();
+        }
         // Saving a file is no consent to the loss of data.
         if self.watch && !approver.asks(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
