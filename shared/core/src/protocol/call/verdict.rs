@@ -182,6 +182,8 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
         | "ServiceInternalError"
         | "InternalFailure"
         | "HandlerInternalFailureException" => Again::Busy,
+        // S3 shows an object as soon as it is written.
+        _ if message.contains("s3 error code: nosuchkey") => Again::No,
         "GeneralServiceException" | "InvalidRequest" | "NotFound"
             if call.has_new_dependencies && MISSING.iter().any(|sign| message.contains(sign)) =>
         {
@@ -412,6 +414,11 @@ mod tests {
                 true,
             ),
             ("InvalidRequest", "MemorySize has to be at least 128", false),
+            (
+                "InvalidRequest",
+                "S3 Error Code: NoSuchKey. S3 Error Message: The specified key does not exist.",
+                false,
+            ),
             ("HandlerFailed", "the handler says that something does not exist", false),
             ("AlreadyExists", "", false),
         ];
