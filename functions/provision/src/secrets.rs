@@ -1,7 +1,7 @@
 //! The secrets of calls: they are read just before a call, and masked in what AWS answers.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
@@ -21,8 +21,8 @@ pub(crate) struct Secrets {
     /// Whether a call contained a secret that cannot be read any more. AWS may repeat such a secret, so messages of AWS are then
     /// not shown.
     blind: Cell<bool>,
-    /// The types of resources on record that have such a secret. It is not in the models of other types.
-    blind_for: RefCell<BTreeSet<String>>,
+    /// By type, the properties of the resources on record that have such a secret. It is not in the models of other types.
+    blind_for: RefCell<BTreeMap<String, Vec<Value>>>,
 }
 
 impl Secrets {
@@ -86,7 +86,13 @@ impl Secrets {
         for secret in state.lifted().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
                 let parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
-                self.blind_for.borrow_mut().extend(parts.chain([state.resource_type().to_owned()]));
+                for type_name in parts.chain([state.resource_type().to_owned()]) {
+                    self.blind_for
+                        .borrow_mut()
+                        .entry(type_name)
+                        .or_default()
+                        .push(state.properties().clone());
+                }
             }
         }
     }
@@ -131,7 +137,8 @@ impl Secrets {
 
     /// Returns a model as it may be kept. Secrets in it are masked, and are read again when they are needed.
     pub fn model(&self, model: &Value, type_name: &str) -> Value {
-        if !self.blind.get() && !self.blind_for.borrow().contains(type_name) {
+        let on_record = self.blind_for.borrow().get(type_name).cloned().unwrap_or_default();
+        if !self.blind.get() && on_record.is_empty() {
             return self.reader.redact(|redactor| redactor.value(model, None));
         }
         // Nobody knows which secrets were sent. Properties that name the resource never contain one.
@@ -145,7 +152,10 @@ impl Secrets {
         let kept = properties.map(|(name, value)| {
             // The rules of a security group have no secrets, and have to be known to change them.
             let plain = names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
-            (name.clone(), if plain { value.clone() } else { masked_but_for_marks(&schema, name, value) })
+            (
+                name.clone(),
+                if plain { value.clone() } else { masked_but_for_marks(&schema, name, value, &on_record) },
+            )
         });
         Value::Object(kept.collect())
     }

@@ -106,3 +106,32 @@ fn a_search_for_secrets_does_not_ask_for_one_that_a_plan_has_yet_to_create() {
     world.run("cdkd-scrub", &json!({ "dryRun": true })).output();
     assert_eq!(refusal.fired(), 0);
 }
+
+#[test]
+fn a_deleted_secret_does_not_block_a_change_of_tags() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let app = |value: &str, commit: &str| {
+        let mut parameter = setting(&json!(value));
+        parameter["Properties"]["Tags"] = json!({ "commit": commit });
+        Stack::with("Bereft", &json!({ "P": parameter }))
+    };
+    api.json(
+        Json::SecretsManager,
+        "CreateSecret",
+        &json!({ "Name": "going", "SecretString": "soon-to-be-gone" }),
+    )
+    .unwrap();
+    world.deploy(app("{{resolve:secretsmanager:going}}", "first"));
+    api.json(
+        Json::SecretsManager,
+        "DeleteSecret",
+        &json!({ "SecretId": "going", "ForceDeleteWithoutRecovery": true }),
+    )
+    .unwrap();
+    world.deploy(app("plain", "second"));
+    let request = json!({ "ResourceType": "Parameter", "ResourceId": world.physical_id("Bereft", "P") });
+    let tags = api.json(Json::Ssm, "ListTagsForResource", &request).unwrap().to_string();
+    assert!(tags.contains("second") && tags.contains("cdkd:stack"), "{tags}");
+    assert_eq!(world.find("soon-to-be-gone"), [""; 0]);
+}

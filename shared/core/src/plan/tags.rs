@@ -48,23 +48,24 @@ pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m s
     found.get("Value").unwrap_or(found).as_str()
 }
 
-/// Masks a property of a model that may have unknown secrets. Only the tags stay that tell whose resource it is.
-pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value) -> Value {
+/// Masks a property of a model that may have unknown secrets. Only the tags stay that tell whose resource it is, and the keys that
+/// are `on_record` in the properties of some resource.
+pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_record: &[Value]) -> Value {
     let has_tags = schema
         .tagging
         .as_ref()
         .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
-    let marks = entries(value)
-        .into_iter()
-        .filter(|(key, _)| key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:"));
-    // One masked tag stands for the rest, so that no update takes the marks for all tags.
+    let known: Vec<_> = on_record.iter().flat_map(|properties| entries(&properties[name])).collect();
+    let masked = entries(value).into_iter().map(|(key, tag)| {
+        if key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:") {
+            return (key, tag.clone());
+        }
+        let key = if known.iter().any(|(known, _)| *known == key) { key } else { MASK };
+        (key, if value.is_array() { json!({ "Key": key, "Value": MASK }) } else { json!(MASK) })
+    });
     match value {
-        Value::Array(_) if has_tags => {
-            marks.map(|(_, tag)| tag.clone()).chain([json!({ "Key": MASK, "Value": MASK })]).collect()
-        }
-        Value::Object(_) if has_tags => {
-            marks.map(|(key, tag)| (key, tag.clone())).chain([(MASK, json!(MASK))]).collect()
-        }
+        Value::Array(_) if has_tags => masked.map(|(_, tag)| tag).collect(),
+        Value::Object(_) if has_tags => masked.collect(),
         _ => json!(MASK),
     }
 }
@@ -121,7 +122,7 @@ pub fn keep_tags_of_others(
         }
         let message = "the tags cannot be changed, because those of others may contain a secret, which an update would lose";
         return Err(Error::new(Code::ProvisioningFailed, message)
-            .hint("make the secrets of the resource readable, and keep secrets out of tags"));
+            .hint("keep secrets out of tags; if the resource had a secret that is gone, deploy its other changes first"));
     }
     if others.is_empty() {
         return Ok(());
@@ -236,10 +237,10 @@ mod tests {
             ),
         ] {
             let schema = crate::schema::lookup(type_name).unwrap();
-            let model = json!({ "Tags": masked_but_for_marks(&schema, "Tags", &tags) });
+            let model = json!({ "Tags": masked_but_for_marks(&schema, "Tags", &tags, &[]) });
             assert_eq!(tag(&schema, &model, "cdkd:token"), Some("mark"));
             assert!(!model.to_string().contains("hunter2") && model.to_string().contains(MASK));
-            assert_eq!(masked_but_for_marks(&schema, "Other", &tags), MASK);
+            assert_eq!(masked_but_for_marks(&schema, "Other", &tags, &[]), MASK);
         }
     }
 }
