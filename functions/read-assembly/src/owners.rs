@@ -8,6 +8,7 @@ use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Recorded;
+use cdkd_core::plan::identity::kind_of;
 use cdkd_core::run::documents::adoption::how_to_undo;
 use cdkd_core::run::documents::config::StackConfig;
 use cdkd_core::schema::is_expanded;
@@ -143,7 +144,7 @@ pub(crate) async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) ->
                 !is_own
                     && !is_expanded(&one.type_name)
                     && key.region == one.key.region
-                    && state.resource_type() == one.type_name
+                    && kind_of(state.resource_type()) == kind_of(&one.type_name)
                     && reference().as_plain() == Some(&one.physical_id)
             };
             if let Some(one) = wanted.iter().find(is_it) {

@@ -62,3 +62,21 @@ fn a_policy_that_has_gone_to_a_later_stack_returns_with_a_rollback() {
     run(world.aws.api(), &["rollback", "HopFirst", "HopSecond", "--yes"]).shows("deployed");
     assert!(has_statement(&world, &url, "InFirst"));
 }
+
+#[test]
+fn a_queue_is_imported_together_with_its_policy() {
+    let world = world();
+    let attributes = json!({ "Policy": document("ByHand").to_string() });
+    let url = create_queue(&world, &json!({ "QueueName": "both-at-once", "Attributes": attributes }));
+    let mut resources = policy(&url, "OfApp");
+    resources["Policy"]["Properties"]["Queues"] = json!([{ "Ref": "Queue" }]);
+    resources["Queue"] = json!({ "Type": "AWS::SQS::Queue" });
+    let app = || stack("BothAtOnce", &json!("x"), &resources);
+    let import = |id: &str| {
+        world.deploy_with(app(), json!({ "adopt": { "BothAtOnce": { "Queue": url, "Policy": id } } }))
+    };
+    import("another").refused("CannotAdopt");
+    assert_eq!(import(&url).word(), "deployed");
+    world.deploy(app());
+    assert!(has_statement(&world, &url, "OfApp"));
+}

@@ -35,6 +35,7 @@ mod greeter;
 mod history;
 mod holders;
 mod images;
+mod imports;
 mod index;
 mod inputs;
 mod installation;

@@ -7,9 +7,10 @@ use super::steps::StepEnd;
 use super::target::Target;
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
-use crate::plan::Step;
 use crate::plan::identity::physical_resources;
-use crate::plan::live::compare::{changed_properties, compare, deployed};
+use crate::plan::live::compare::deployed;
+use crate::plan::live::imported::unconfirmed_properties;
+use crate::plan::{Step, check_id_of_policy};
 use crate::protocol::call::attributes;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
@@ -67,8 +68,7 @@ impl Engine<'_> {
                 Some(model) => {
                     state.set_attributes(attributes(&target.schema, &model));
                     if adoption.is_none() {
-                        let differences = compare(&target.schema, &deployed(&state), None, &model);
-                        state.add_changed_by_hand(changed_properties(&differences.deployed));
+                        self.note_differences(target, &mut state, &model);
                     }
                 }
                 // Other resources refer to it, so it is on record until the next deploy has looked for it again.
@@ -85,8 +85,25 @@ impl Engine<'_> {
         Ok(self.change(vec![put(target.logical_id, state)]).await?.did(Work::Adopt))
     }
 
+    /// Leaves to the next deploy what an imported resource lacks of the template, and says so.
+    fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) {
+        let id = target.logical_id;
+        let names = Vec::from_iter(unconfirmed_properties(&target.schema, &deployed(state), model));
+        if !names.is_empty() {
+            state.add_changed_by_hand(names.iter().map(String::as_str));
+            self.log.warn(
+                id,
+                format!(
+                    "`{id}` was imported as it is; deploy again to give it the app's {}",
+                    names.join(", ")
+                ),
+            );
+        }
+    }
+
     /// Claims the policies that exist in the places of an expanded resource, and lets the next deploy write them.
     async fn import_parts(&self, step: &Step, target: &Target<'_>, state: &mut ResourceState) -> Result<()> {
+        check_id_of_policy(target.logical_id, &target.desired, state.physical_id())?;
         if let Some(owner) = self.other_stack_with(target, state).await? {
             let message =
                 format!("`{}` cannot be taken over, because {owner} has it in its state", target.logical_id);

@@ -2,8 +2,9 @@
 //! not those of a rollback or a failed create, and not that a resource has become somebody else's.
 
 use super::engine::{Engine, RecordedResource};
+use super::host::Reach;
 use crate::error::Result;
-use crate::plan::companions::{on_delete, works_on};
+use crate::plan::companions::{deleted_target, on_delete, works_on};
 use crate::plan::ownership::Ownership;
 use crate::plan::{Operation, Plan, Step};
 use crate::resource_types::OnDelete;
@@ -41,8 +42,24 @@ impl Engine<'_> {
         self.to_delete.replace(created);
     }
 
+    /// Whether this stack or another one has a resource on record, and is not about to delete it.
+    async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
+        let stays = |user: &RecordedResource| self.to_delete.borrow().iter().all(|doomed| !doomed.is(user));
+        for physical in self.physical_resources(&resource.logical_id, &resource.state) {
+            if self.other_users(&physical.identity, resource).iter().any(stays)
+                || self.other_owner(&physical.identity, Reach::Estate).await?.is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether the handler of a resource state would empty a resource that is not about to be deleted.
     pub(super) async fn would_empty_what_stays(&self, state: &ResourceState) -> Result<bool> {
+        if let Some(target) = deleted_target(state) {
+            return self.is_kept_by_a_stack(&RecordedResource::live("", &target)).await;
+        }
         if on_delete(state) != OnDelete::EmptiesForDelete {
             return Ok(false);
         }

@@ -2,6 +2,7 @@
 //! CloudFormation, or belong to nobody.
 
 use indexmap::IndexMap;
+use serde_json::Value;
 
 use super::build::{Planner, is_passed_over};
 use super::planned_values::PlannedChange;
@@ -195,10 +196,11 @@ pub fn adopt_existing(
         };
         // The template says on which roles, queues or topics a policy is, so the id only confirms that.
         if step.provisioner.has_parts() {
-            let names_it = |name: &&str| crate::json::strings(&step.desired[name]).any(|text| text == physical_id);
-            if !["Queues", "Topics", "PolicyName"].iter().any(names_it) {
-                let message = format!("`{physical_id}` is neither a queue or a topic of `{logical_id}`, nor its `PolicyName`");
-                return Some(Error::new(Code::CannotAdopt, message).place(&place));
+            // The apply checks again, with the values that are not known yet.
+            if let Err(error) = check_id_of_policy(logical_id, &step.desired, physical_id)
+                && !crate::json::strings(&step.desired).any(|text| text.contains("(known after"))
+            {
+                return Some(error.place(&place));
             }
             plan.warnings.push(format!(
                 "the next deploy overwrites the policy of `{logical_id}`, and no rollback restores its present statements"
@@ -219,4 +221,18 @@ pub fn adopt_existing(
         None
     });
     Error::all(errors.collect())
+}
+
+/// Checks that the id with which a policy is imported occurs in its properties.
+///
+/// # Errors
+/// Returns `CannotAdopt`.
+pub fn check_id_of_policy(logical_id: &str, properties: &Value, physical_id: &str) -> Result<()> {
+    let names_it = |name: &&str| crate::json::strings(&properties[name]).any(|text| text == physical_id);
+    if ["Queues", "Topics", "PolicyName"].iter().any(names_it) {
+        return Ok(());
+    }
+    let message =
+        format!("`{physical_id}` is neither a queue or a topic of `{logical_id}`, nor its `PolicyName`");
+    Err(Error::new(Code::CannotAdopt, message))
 }

@@ -1,8 +1,8 @@
 //! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (requirement P35).
 
-use super::{Operation, Step};
+use super::{Operation, Plan, Step};
 use crate::resource_types::{OnDelete, companion};
-use crate::state::ResourceState;
+use crate::state::{Record, ResourceState};
 
 /// Returns what the delete of a resource state does to the data of another resource.
 pub fn on_delete(state: &ResourceState) -> OnDelete {
@@ -35,6 +35,34 @@ pub(super) fn spare_what_stays(deletes: &mut [Step]) {
         .map(|step| step.operation == Operation::Delete && step.before.as_ref().is_some_and(is_spared))
         .collect();
     for (step, _) in deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
+        step.operation = Operation::Note;
+    }
+}
+
+/// Returns the resource that the handler of a companion deletes as a whole.
+pub fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
+    let companion =
+        companion(state.resource_type()).filter(|companion| companion.deletes_target(state.properties()))?;
+    Some(ResourceState::new(companion.target_type, state.properties()[companion.target].as_str()?))
+}
+
+/// Takes companions off the record without a call, if their handlers would delete a resource that the stack keeps or imports.
+pub fn spare_kept_targets(plan: &mut Plan, record: &Record) {
+    let is_kept = |target: ResourceState| {
+        let is_of_target = |step: &Step| {
+            step.type_name == target.resource_type()
+                && step.identifier.as_deref() == Some(target.physical_id())
+        };
+        let is_own = plan.applies.iter().any(is_of_target)
+            || record.resources().any(|(_, state)| state.has_same_id(&target));
+        is_own && !plan.steps().any(|step| is_of_target(step) && step.removes())
+    };
+    let spared: Vec<bool> = plan
+        .deletes
+        .iter()
+        .map(|step| step.before.as_ref().and_then(deleted_target).is_some_and(is_kept))
+        .collect();
+    for (step, _) in plan.deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
         step.operation = Operation::Note;
     }
 }

@@ -17,7 +17,7 @@ use crate::{json, schema, services};
 /// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
     let mut before = with_converted_fixed_values(state);
-    take_spelling(state.resource_type(), &mut before, desired);
+    take_spelling(state.resource_type(), &mut before, || desired.preview());
     let has_notes = state.own().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
     if !may_differ && !state.may_deviate() {
@@ -41,10 +41,10 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
 }
 
 /// Spells an identifying property as the template does, if both mean the same. A replacement would collide with the resource itself.
-fn take_spelling(type_name: &str, before: &mut Cow<'_, Value>, desired: &Node) {
+pub fn take_spelling(type_name: &str, before: &mut Cow<'_, Value>, desired: impl FnOnce() -> Value) {
     let Some(spelling) = facts(type_name).spelling else { return };
     let name = spelling.property;
-    let desired = desired.preview();
+    let desired = desired();
     let [old, new] = [&before[name], &desired[name]]
         .map(|value| (spelling.normalized)(value.as_str().unwrap_or_default()));
     if old == new

@@ -19,6 +19,11 @@ pub struct ResourceIdentity {
     pub name: String,
 }
 
+/// Returns the same name for all types that can stand for one physical resource, such as a table and a global table.
+pub fn kind_of(type_name: &str) -> &str {
+    facts(type_name).same_as.unwrap_or(type_name)
+}
+
 impl ResourceIdentity {
     /// Returns the identity of a resource. Returns `None` if only its create will tell.
     pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {
@@ -34,7 +39,7 @@ impl ResourceIdentity {
         if let Some(scope) = facts.hidden_scope(properties) {
             name = format!("{scope}|{name}");
         }
-        let kind = facts.same_as.unwrap_or(type_name).to_owned();
+        let kind = kind_of(type_name).to_owned();
         // IAM does not tell names apart by their case.
         if is_of_iam(&kind) {
             name = name.to_lowercase();

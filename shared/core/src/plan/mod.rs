@@ -40,12 +40,12 @@ mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use adopt::{adopt, adopt_existing, check_adoption, no_identifier};
+pub use adopt::{adopt, adopt_existing, check_adoption, check_id_of_policy, no_identifier};
 pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
 pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{
     changes_shared_list, comparable, complete_patch, keep_items_of_others, kept_by_aws, patch, shared_lists,
-    updatable,
+    take_spelling, updatable,
 };
 pub use early::{can_use_early, early_needs, is_usable_early, stabilize_later};
 pub use echoes::{drop_refused_echoes, drop_suspect_echoes, has_refused_echoes};

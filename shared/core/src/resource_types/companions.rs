@@ -85,6 +85,11 @@ pub fn companion(type_name: &str) -> Option<&'static Companion> {
 }
 
 impl Companion {
+    /// Whether a delete removes the resource itself, and not only data in it.
+    pub fn deletes_target(&self, properties: &Value) -> bool {
+        self.target_type == "AWS::Logs::LogGroup" && (self.on_delete)(properties) == OnDelete::DeletesData
+    }
+
     /// Whether two sets of properties make the handler work on the same part of the same resource.
     pub fn has_same_target(&self, one: &Value, other: &Value) -> bool {
         self.part.iter().chain([&self.target]).all(|name| one[name] == other[name])

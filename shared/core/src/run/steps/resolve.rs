@@ -477,6 +477,7 @@ impl UnplannedStack {
             plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
         }
         plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        plan::companions::spare_kept_targets(&mut plan, &self.record);
         plan.name_providers(&self.routing);
         for name in tree.unwritten_in_conditions()? {
             plan.warnings.push(format!(

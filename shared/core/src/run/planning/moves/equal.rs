@@ -1,5 +1,6 @@
 //! Finds the resources that disappear in one place while an equal one appears in another.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -83,6 +84,8 @@ enum Likeness {
     InRenamedStack,
     /// The template gives both the same name in AWS, whatever else differs.
     SameName,
+    /// They differ at most in their tags, and have the same id in nested stacks with the same ids.
+    SameNestedId,
     SameId,
     SameIdButForTags,
     Equal,
@@ -355,7 +358,9 @@ fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>)
 fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let RemovedResource { source, id, state } = removed;
     let type_name = state.resource_type();
-    let before = state.properties();
+    let mut before = Cow::Borrowed(state.properties());
+    plan::take_spelling(type_name, &mut before, || new.desired.clone());
+    let before = before.as_ref();
     let schema = provider::schema_of(type_name).ok()?;
     let change = PropertyChange {
         provider: provider::choose(Subject::Type(type_name)),
@@ -391,7 +396,13 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let mut differing = changed(before, &new.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
     let has_same_id = parts(id).1 == parts(&new.id).1;
+    let is_tags = |name: &String| {
+        schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
+    };
     match differing.as_slice() {
+        _ if id == new.id && !parts(id).0.is_empty() && differing.iter().all(is_tags) => {
+            Some(Likeness::SameNestedId)
+        }
         [] if has_same_id => Some(Likeness::SameId),
         [] => Some(Likeness::Equal),
         _ if companion(type_name)
@@ -399,10 +410,9 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
         {
             Some(Likeness::SameTarget)
         }
-        [only] => schema
-            .tagging
-            .filter(|tagging| tagging.property.segments() == [only.as_str()])
-            .map(|_| if has_same_id { Likeness::SameIdButForTags } else { Likeness::EqualButForTags }),
+        [only] if is_tags(only) => {
+            Some(if has_same_id { Likeness::SameIdButForTags } else { Likeness::EqualButForTags })
+        }
         _ => None,
     }
 }

@@ -425,3 +425,11 @@ fn a_new_tag_does_not_let_equal_resources_swap_their_logical_ids() {
     ];
     assert_eq!(told(&auto(&mut stacks)), ["A.Parcels B.Parcels", "B.Users C.Users"]);
 }
+
+#[test]
+fn a_record_moves_although_its_name_is_spelled_differently() {
+    let record = |name: &str| json!({"Type": "AWS::Route53::RecordSet", "Properties": {"Name": name, "Type": "A", "HostedZoneId": "Z1"}});
+    let mut stacks =
+        [stack("Api", &json!({"Old": record("a.example.com")}), &json!({"New": record("a.example.com.")}))];
+    assert_eq!(told(&auto(&mut stacks)), ["Api.Old Api.New"]);
+}

@@ -1,0 +1,58 @@
+//! Finds the properties that a deploy has to set in a resource which was not made from the template.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::compare::{changed_properties, compare};
+use crate::resource_types::facts;
+use crate::schema::{PropertyPath, TypeSchema, does_harm_again};
+
+/// Returns the properties for which AWS does not show the `wanted` values. Drift detection overlooks what AWS leaves out, because
+/// a deploy has set it. Here nobody has. Write-only properties, such as passwords, stay as they are, except for code.
+pub fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value) -> BTreeSet<String> {
+    let differences = compare(schema, wanted, None, found);
+    let mut names: BTreeSet<String> = changed_properties(&differences.deployed).map(str::to_owned).collect();
+    for (name, value) in wanted.as_object().into_iter().flatten() {
+        let is_fixed =
+            schema.create_only.iter().chain(&schema.conditional_create_only).any(|path| path.top() == name);
+        let is_empty = [json!(false), json!(""), json!([]), json!({})].contains(value);
+        let is_missing = found.get(name).is_none()
+            && !is_empty
+            && !schema.is_write_only(&PropertyPath::new([name.as_str()]));
+        let is_never_compared = facts(&schema.type_name).not_sent_again.contains(&name.as_str());
+        if (is_missing || is_never_compared) && !is_fixed && !does_harm_again(schema, name) {
+            names.insert(name.clone());
+        }
+    }
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_aws_does_not_show_is_set_unless_that_does_harm() {
+        let stream = json!({ "StreamSpecification": { "StreamViewType": "KEYS_ONLY" } });
+        for (type_name, wanted, found, expected) in [
+            ("AWS::DynamoDB::Table", stream.clone(), json!({}), vec!["StreamSpecification"]),
+            ("AWS::DynamoDB::Table", stream.clone(), stream, vec![]),
+            (
+                "AWS::Lambda::Function",
+                json!({ "Code": { "ZipFile": "2" } }),
+                json!({ "Code": {} }),
+                vec!["Code"],
+            ),
+            (
+                "AWS::SecretsManager::Secret",
+                json!({ "Description": "d", "SecretString": "s", "Name": "n" }),
+                json!({}),
+                vec!["Description"],
+            ),
+        ] {
+            let schema = crate::schema::lookup(type_name).unwrap();
+            assert_eq!(Vec::from_iter(unconfirmed_properties(&schema, &wanted, &found)), expected);
+        }
+    }
+}
