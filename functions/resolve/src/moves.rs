@@ -20,12 +20,14 @@ use cdkd_core::{Code, Kind, Result};
 use crate::plans::planned_stacks;
 use crate::read;
 
-/// Decides the moves, and gives the stacks the records that they will have afterwards.
+/// Decides the moves, and gives the stacks the records that they will have afterwards. `allowed` are the resources whose
+/// data may go, each as `Stack.LogicalId`.
 pub(crate) async fn decide(
     invocation: &Invocation,
     run: &Run,
     view: &View<'_>,
     task: &DeployTask,
+    allowed: &[String],
     stacks: &mut [UnplannedStack],
 ) -> Result<Moves> {
     let wanted = &task.requests.moves;
@@ -69,13 +71,7 @@ pub(crate) async fn decide(
         }
     }
     take_records(stacks, &mover);
-    Ok(Moves {
-        refusals: mover.refusals(&task.guards.data.allowed),
-        decided: mover.moves,
-        offered,
-        ambiguities,
-        unmade,
-    })
+    Ok(Moves { refusals: mover.refusals(allowed), decided: mover.moves, offered, ambiguities, unmade })
 }
 
 fn take_records(stacks: &mut [UnplannedStack], mover: &Mover) {

@@ -9,7 +9,9 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::digest_of_records;
-use cdkd_core::run::plan::{Foresight, FoundStack, Paths, RunPlan, RunPlanner, mark_recreated};
+use cdkd_core::run::plan::{
+    Foresight, FoundStack, Paths, RunPlan, RunPlanner, mark_recreated, qualified_names,
+};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Error, Result};
@@ -54,9 +56,10 @@ async fn plan_stacks<'c>(
     if task.guards.approved.is_some() || task.to_save.is_some() {
         digests.extend(stacks.iter().map(|stack| (stack.key().clone(), digest_of_records(stack))));
     }
-    let moves = Box::pin(moves::decide(invocation, run, view, task, &mut stacks)).await?;
     let has_names = run.dry_run || task.needs_preparing();
     let paths = if has_names { paths(invocation, run, &stacks).await? } else { Vec::new() };
+    let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
+    let moves = Box::pin(moves::decide(invocation, run, view, task, &allowed, &mut stacks)).await?;
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
     let planned_stacks = planned_stacks(&stacks)?;

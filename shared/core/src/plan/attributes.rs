@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Operation, Step};
 use crate::json;
-use crate::resource_types::{facts, is_table_stream};
+use crate::resource_types::{decides_stream, facts, is_table_stream};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::ResourceState;
@@ -81,6 +81,12 @@ impl Update {
         let value =
             state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
         let text = value.and_then(json::scalar).unwrap_or_default();
+        if is_table_stream(type_name, name)
+            && value.is_some()
+            && !self.changed.iter().any(|property| decides_stream(property))
+        {
+            return Outlook::Doubted(self.doubt.unwrap_or(Doubt::Remote));
+        }
         let is_unpredictable = schema::is_custom(type_name)
             || is_table_stream(type_name, name)
             || facts(type_name).versions.contains(&name)
@@ -193,7 +199,7 @@ mod tests {
         let parameter = "AWS::SSM::Parameter";
         let database = "AWS::RDS::DBInstance";
         let before = json!({"Value": "one", "Description": "a", "Port": "5432"});
-        let attributes = json!({"Endpoint": {"Address": "db.example", "Port": "5432"}, "PublicIp": "192.0.2.1", "Answer": "x"});
+        let attributes = json!({"Endpoint": {"Address": "db.example", "Port": "5432"}, "PublicIp": "192.0.2.1", "Answer": "x", "StreamArn": "s"});
         let described = Some(("Description", "b"));
         let table = [
             ("AWS::SQS::Queue", "Arn", described, Remote, Stays),
@@ -207,7 +213,14 @@ mod tests {
             (database, "Endpoint.Port", described, Remote, Doubted(Remote)),
             (database, "Endpoint.Port", Some(("Port", "5433")), Remote, Doubted(Likely)),
             ("AWS::EC2::Instance", "PublicIp", described, Remote, Doubted(Likely)),
-            ("AWS::DynamoDB::Table", "StreamArn", described, Remote, Doubted(Likely)),
+            ("AWS::DynamoDB::Table", "StreamArn", described, Remote, Doubted(Remote)),
+            (
+                "AWS::DynamoDB::Table",
+                "StreamArn",
+                Some(("StreamSpecification", "b")),
+                Remote,
+                Doubted(Likely),
+            ),
             ("Custom::Any", "Answer", described, Remote, Doubted(Likely)),
             ("Custom::Any", "Answer", None, Possible, Doubted(Possible)),
         ];

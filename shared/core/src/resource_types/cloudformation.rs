@@ -25,6 +25,8 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name: "Custom::CrossRegionExportWriter",
         // The handler of CDK refuses to create parameters in other regions that exist.
         is_created_once: true,
+        // Earlier handlers refuse another value, and later ones ignore it (aws-cdk issue 30771).
+        regional_exports: Some("/WriterProps/exports"),
         ..ORDINARY
     },
     TypeFacts {

@@ -64,6 +64,11 @@ pub fn is_table_stream(type_name: &str, attribute: &str) -> bool {
     attribute == "StreamArn" && type_name.starts_with("AWS::DynamoDB::")
 }
 
+/// Whether a change of this property of a table may give it another stream.
+pub fn decides_stream(property: &str) -> bool {
+    property == "StreamSpecification"
+}
+
 /// Returns the property by which a table gets another primary key, or another type for it. DynamoDB can change neither (AWS
 /// CloudFormation Template Reference, `AWS::DynamoDB::Table`).
 fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {

@@ -50,8 +50,8 @@ pub use cloudformation::{APPLICATION, MACRO, WAIT_CONDITION, is_for_sam};
 pub use companions::{Companion, OnDelete, companion};
 pub use console::console_link;
 pub use containers::{ECS_SERVICE, TASK_DEFINITION};
-pub use data::holds_data;
-pub use databases::is_table_stream;
+pub use data::{holds_data, holds_data_of_app};
+pub use databases::{decides_stream, is_table_stream};
 pub use exclusive::{is_exclusive, owner_through};
 pub use grants::{granting_properties, open_settings};
 pub use iam::is_of_iam;
@@ -199,6 +199,8 @@ pub struct TypeFacts {
     pub carried_out_again: &'static [&'static str],
     /// The property at whose every change AWS generates another value for a secret.
     pub generator: Option<&'static str>,
+    /// The JSON pointer to the values that a handler publishes in another region. It never changes the value of a name.
+    pub regional_exports: Option<&'static str>,
     /// The stage that a deployment of an API creates or takes over, and that AWS deletes with it.
     pub served_stage: Option<ServedStage>,
     /// The property of a companion whose effect is also removed by the delete of another one with the same target.
@@ -349,6 +351,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     not_sent_again: &[],
     carried_out_again: &[],
     generator: None,
+    regional_exports: None,
     served_stage: None,
     shared_setting: None,
     spelling: None,

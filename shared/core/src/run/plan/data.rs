@@ -8,7 +8,7 @@ use crate::error::{Code, Error};
 use crate::plan::companions::works_on;
 use crate::plan::losses::{breaks_protection, is_left_to_aws, loses_data, undoes_move};
 use crate::plan::{Operation, Step};
-use crate::resource_types::companion;
+use crate::resource_types::{companion, holds_data_of_app};
 
 /// A step that may lose data which a guard protects.
 struct Loss<'p> {
@@ -56,6 +56,31 @@ impl RunPlan<'_> {
             .collect();
         let flags = Vec::from_iter(flags).join(" ");
         losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
+    }
+
+    /// Names the retained stores that leave a stack while the run creates one of their type. No data is lost, but the app may
+    /// no longer see it.
+    pub(super) fn warnings_of_empty_twins(&self, stack: &StackPlan) -> Vec<String> {
+        let is_created = |type_name: &str| {
+            let mut steps = self.stacks.iter().flat_map(|stack| &stack.plan().applies);
+            steps.any(|step| step.operation == Operation::Create && step.type_name == type_name)
+        };
+        let has_twin = |step: &&Step| {
+            step.operation == Operation::Retain
+                && step.id == step.logical_id
+                && holds_data_of_app(&step.type_name)
+                && is_created(&step.type_name)
+        };
+        let warning = |step: &Step| {
+            format!(
+                "`{}` leaves the app with its data, and the new {} is empty; if `{}` was only renamed, deploy with `--moves auto` instead, \
+                 after `cdkdctl rollback` if it has left already",
+                step.identifier.as_deref().unwrap_or_default(),
+                step.type_name,
+                step.logical_id
+            )
+        };
+        stack.plan().deletes.iter().filter(has_twin).map(warning).collect()
     }
 
     /// Returns the guarded losses that the input does not allow. With `guards_all`, the data of every stack

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{RunPlan, StackPlan};
+use super::{RunPlan, StackPlan, regional_exports};
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::RecordKey;
@@ -58,7 +58,9 @@ impl StackPlan {
     pub(super) fn may_strand_dependents(&self) -> bool {
         let is_parameter = |step: &&Step| facts(&step.type_name).parameter_name.is_some();
         let parameters = self.plan().steps().filter(is_parameter).filter_map(|step| step.before.as_ref());
-        let values: Value = parameters.map(|state| state.properties()["Value"].clone()).collect();
+        let exports = self.plan().steps().flat_map(regional_exports::published).map(|(_, value)| value);
+        let values: Value =
+            parameters.map(|state| &state.properties()["Value"]).chain(exports).cloned().collect();
         self.deletes_leftovers() || self.may_delete() && names_any(&values, &self.removed())
     }
 }

@@ -109,6 +109,7 @@ impl Judge<'_> {
         self.verdict.refuse(task.refusals_as_errors());
         self.verdict.refuse(plan.protections());
         self.verdict.refuse(plan.lost_parameters());
+        self.verdict.refuse(plan.stacks.iter().flat_map(StackPlan::refusals_of_regional_exports));
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
@@ -162,6 +163,10 @@ impl Judge<'_> {
             }));
         }
         warnings.extend(plan.warning_of_dependents(stack, &self.edges));
+        warnings.extend(stack.warnings_of_regional_exports());
+        if deployment.stack.restoration().is_none() {
+            warnings.extend(plan.warnings_of_empty_twins(stack));
+        }
         // The views of a dry run have the readers already.
         if !plan.is_dry_run() {
             warnings.extend(plan.warnings_of_readers(stack, self.around));

@@ -18,6 +18,7 @@ mod owners;
 mod parameters;
 mod planner;
 mod readers;
+mod regional_exports;
 mod snapshots;
 mod surroundings;
 #[cfg(test)]
@@ -33,7 +34,7 @@ pub use self::destroy::FoundStack;
 pub use self::foresight::Foresight;
 pub use self::guards::{ApprovedPlan, DataGuard, Guards};
 pub use self::judge::{Refusal, Verdict, judge};
-pub use self::names::{Paths, mark_recreated};
+pub use self::names::{Paths, mark_recreated, qualified_names};
 pub use self::owners::DoomedResource;
 pub use self::planner::RunPlanner;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};

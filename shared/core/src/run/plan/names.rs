@@ -31,6 +31,21 @@ impl Names<'_> {
     }
 }
 
+/// Returns some names with `Stack.LogicalId` in the place of each that means one resource on record. `paths` has an element for each stack.
+pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Paths]) -> Vec<String> {
+    let qualify = |name: &String| {
+        let mut found = Vec::new();
+        for (stack, paths) in stacks.iter().zip(paths) {
+            let known = Names { key: stack.key(), paths };
+            found.extend(
+                stack.record.ids().filter(|id| known.is_called(id, name)).map(|id| known.qualified(id)),
+            );
+        }
+        <[String; 1]>::try_from(found).map_or_else(|_| name.clone(), |[only]| only)
+    };
+    names.iter().map(qualify).collect()
+}
+
 /// A resource that is deployed, and that its template still has.
 struct Candidate<'s> {
     /// The position of its stack in the run.

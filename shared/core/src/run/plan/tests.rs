@@ -615,3 +615,50 @@ fn a_plan_warns_of_a_call_that_another_run_has_left_open() {
     let warnings = stack.plan(&Imported::default()).unwrap().plan.warnings;
     assert!(warnings.iter().any(|warning| warning.contains("has begun to change `Jobs`")), "{warnings:?}");
 }
+
+#[test]
+fn a_resource_is_not_replaced_under_its_export_to_another_region() {
+    let resources = |name: &str, exports: Value| {
+        let properties = json!({"ServiceToken": "arn:aws:lambda:us-east-1:123456789012:function:f", "WriterProps": {"exports": exports}});
+        json!({"Orders": queue(name), "Writer": {"Type": "Custom::CrossRegionExportWriter", "Properties": properties}})
+    };
+    let config = deploy(Guards::default(), &["Api"]);
+    for (name, export, is_refused) in [("old", "/a", false), ("new", "/a", true), ("new", "/b", false)] {
+        let deployed = resources("old", json!({"/a": "the-orders"}));
+        let wanted = resources(name, json!({export: {"Ref": "Orders"}}));
+        let verdict = judge(&plan(&config, vec![stack("Api", &deployed, &wanted)]), &Surroundings::default());
+        assert_eq!(
+            codes(&verdict),
+            Vec::from_iter(is_refused.then_some(Code::StackHasActiveImportsError)),
+            "{name} {export}"
+        );
+    }
+}
+
+#[test]
+fn a_retained_store_that_gives_way_to_an_empty_one_is_named() {
+    let config = deploy(Guards::default(), &["Api"]);
+    for (successor, count) in [(queue("new"), 1), (topic(), 0)] {
+        let mut api = stack("Api", &json!({"Jobs": queue("old")}), &json!({"Next": successor}));
+        let mut jobs = api.record.resource("Jobs").unwrap();
+        jobs.set_deletion_policy(Some(crate::template::DeletionPolicy::Retain));
+        api.record.put_resource("Jobs", jobs);
+        let verdict = judge(&plan(&config, vec![api]), &Surroundings::default());
+        let warnings = verdict.stacks.values().flat_map(|stack| &stack.warnings);
+        assert_eq!(
+            warnings.filter(|warning| warning.starts_with("`the-jobs` leaves the app")).count(),
+            count
+        );
+    }
+}
+
+#[test]
+fn a_name_is_qualified_only_if_it_means_one_resource() {
+    let stacks = [
+        stack("Api", &json!({"Jobs": queue("a"), "Dead": queue("b")}), &json!({"T": topic()})),
+        stack("Web", &json!({"Jobs": queue("c")}), &json!({"T": topic()})),
+    ];
+    let paths = [[("Jobs".to_owned(), "Dev/Api/Jobs".to_owned())].into(), Paths::new()];
+    let names = ["Dev/Api/Jobs", "Dead", "Jobs", "Web.Jobs"].map(str::to_owned);
+    assert_eq!(qualified_names(&names, &stacks, &paths), ["Api.Jobs", "Api.Dead", "Jobs", "Web.Jobs"]);
+}
