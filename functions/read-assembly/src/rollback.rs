@@ -39,6 +39,8 @@ pub(crate) struct Rollback {
     /// The stacks that did not exist at that rollback point.
     newer: Vec<(RecordKey, Record)>,
     restorations: BTreeMap<RecordKey, Restoration>,
+    /// The dependencies from before the run, if the stacks go back there. They win over the `order` of the run.
+    earlier_order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     notices: Vec<String>,
     warnings: Vec<String>,
@@ -54,6 +56,7 @@ impl Rollback {
     ) -> Result<()> {
         selection.notices.extend(self.notices);
         selection.warnings.extend(self.warnings);
+        selection.order(&self.earlier_order)?;
         selection.order(&self.order)?;
         let others: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
         let newer =
@@ -146,6 +149,7 @@ pub(crate) async fn read_stacks(
         write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &descriptions))
             .await?;
     let rollback = Rollback {
+        earlier_order: if scope.point.is_before { found.earlier_order() } else { BTreeMap::new() },
         point: scope.point,
         names: changed,
         newer,

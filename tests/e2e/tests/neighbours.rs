@@ -102,7 +102,10 @@ fn notifications_survive_the_delete_of_their_earlier_resource() {
     assert_eq!(world.deploy(app("New")).word(), "unchanged");
 
     // Another delete of the same clean-up fails.
-    world.deploy(Stack::with("Notified", &json!({ "New": notifications("New"), "P": setting(&json!("apart")) })));
+    world.deploy(Stack::with(
+        "Notified",
+        &json!({ "New": notifications("New"), "P": setting(&json!("apart")) }),
+    ));
     let last = Stack::with("Notified", &json!({ "Last": notifications("Last") }));
     world.fail(PARAMETER, "DELETE", &world.physical_id("Notified", "P"));
     assert!(world.try_deploy(last).says("deletesPending"));

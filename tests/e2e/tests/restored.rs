@@ -470,3 +470,34 @@ fn a_rename_is_undone_in_a_stack_whose_turn_has_not_come() {
     run(world.aws.api(), &["rollback", "Unreached*", "--yes"]).shows("UnreachedLater");
     assert!(has_marker(&world, "UnreachedLater", "Old", &url));
 }
+
+#[test]
+fn a_log_group_that_is_named_after_a_deleted_resource_does_not_block_a_rollback() {
+    let world = world();
+    let logs = json!({ "Type": "AWS::Logs::LogGroup", "Properties": { "LogGroupName": { "Fn::Sub": "/of/${Writer.TopicName}" } } });
+    let resources = json!({ "Writer": { "Type": "AWS::SNS::Topic" }, "Logs": retained(logs) });
+    world.deploy(stack("RestoredLogs", &json!({ "Ref": "Logs" }), &resources));
+    let first = world.held("RestoredLogs");
+    world.deploy(stack("RestoredLogs", &json!("none"), &json!({})));
+    run(world.aws.api(), &["rollback", "RestoredLogs", "--yes"]).shows("deployed");
+    let second = world.held("RestoredLogs");
+    let groups = world
+        .aws
+        .api()
+        .json(Json::Logs, "DescribeLogGroups", &json!({ "logGroupNamePrefix": "/of/" }))
+        .unwrap()
+        .to_string();
+    assert!(first != second && groups.contains(&first) && groups.contains(&second), "{groups}");
+}
+
+#[test]
+fn a_dependency_that_the_deploy_has_dropped_orders_its_rollback() {
+    let world = world();
+    let shared = json!({ "Shared": { "Type": "AWS::SSM::Parameter", "Properties": { "Name": "/dropped", "Type": "String", "Value": "shared" } } });
+    let reader =
+        stack("DroppedReader", &json!("{{resolve:ssm:/dropped}}"), &json!({})).after(&["DroppedWriter"]);
+    world.deploy([stack("DroppedWriter", &json!("x"), &shared), reader]);
+    world.deploy(["DroppedWriter", "DroppedReader"].map(|name| stack(name, &json!("y"), &json!({}))));
+    run(world.aws.api(), &["rollback", "Dropped*", "--yes"]).shows("deployed");
+    assert_eq!(world.held("DroppedReader"), "shared");
+}

@@ -172,7 +172,9 @@ impl Rollback {
 
 /// Says how to go on if the stacks of a deploy do not fit together, as after a deploy of which only some stacks have succeeded.
 fn with_hint_at_earlier_deploys(error: Error) -> Error {
-    if error.is(Code::OutputNotFound) || error.is(Code::ExportNotFound) {
+    let codes =
+        [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound];
+    if codes.into_iter().any(|code| error.is(code)) {
         return error.hint(
             "the deploy to go back to may have been left half done: find an earlier one with `cdkdctl history`, and name it with `--to RUN`",
         );

@@ -358,6 +358,16 @@ impl Planner<'_> {
         };
         match (PropertyChange { before: state.properties(), ..change }).required() {
             RequiredChange::Replace { because } if is_certain => refusal(no_longer_fits(state, &because)),
+            RequiredChange::Replace { because }
+                if if_it_fits.is_some() && holds_data(state.resource_type()) =>
+            {
+                self.warnings.borrow_mut().push(format!(
+                    "`{}` returns only if {} of `{id}` gets its earlier value, which the deploy will tell",
+                    state.physical_id(),
+                    because.join(", ")
+                ));
+                Ok(if_it_fits)
+            }
             _ => Ok(if_it_fits),
         }
     }

@@ -58,7 +58,7 @@ pub struct LoggedStack {
     pub leaves: bool,
     /// Whether the plan of the run has any change for the stack.
     pub changes: bool,
-    /// If it leaves, the stacks on which it has depended without reading from them.
+    /// The stacks on which it has depended before the run without reading from them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub depended_on: BTreeSet<RecordKey>,
 }
@@ -106,11 +106,7 @@ impl DeploySummary {
                 is_dependency: config.reason == StackReason::Dependency,
                 is_new: stack.record.is_new() && config.adopted.is_none(),
                 leaves: config.reason.leaves(),
-                depended_on: if config.reason.leaves() {
-                    dependencies(stack.key(), &stack.record)
-                } else {
-                    BTreeSet::new()
-                },
+                depended_on: dependencies(stack.key(), &stack.record),
                 changes,
             });
         }
@@ -166,6 +162,11 @@ impl DeploySummary {
             .map(LoggedStack::key)
             .filter(|other| stack.place.needs.contains(&id(other)))
             .collect()
+    }
+
+    /// Returns for each stack those on which it has depended before the run.
+    pub fn earlier_order(&self) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
+        self.stacks.iter().map(|stack| (stack.key(), stack.depended_on.clone())).collect()
     }
 
     /// Returns for each stack all stacks that it has waited for, or on which it had depended if it leaves.
