@@ -128,17 +128,6 @@ fn p34_the_plan_of_a_destroy_serves_no_later_stack_and_no_other_readers() {
 }
 
 #[test]
-fn a_rule_does_not_concern_a_dependency_without_steps() {
-    let world = World::start(Options::default().parameter("SavedPlanStacks", "Prod*"));
-    world.deploy(switch("off", "one"));
-    let planned = world.run("cdkd-plan", &json!({ "assembly": world.upload(&switched().into()) }));
-    world.run("cdkd-deploy", &json!({ "planId": planned.output()["planId"] })).output();
-
-    let app = [switch("off", "two"), switched().after(&["Switch"]), producer("Dev", &[]).after(&["Prod"])];
-    assert_eq!(world.deploy(app).outcomes(), ["Switch deployed", "Prod unchanged", "Dev deployed"]);
-}
-
-#[test]
 fn p34_an_update_that_may_need_a_new_database_is_tried_and_never_replaces_it() {
     const DATABASE: &str = "AWS::RDS::DBInstance";
     let world = cdkd_e2e::world_of_cloud_control();

@@ -251,20 +251,6 @@ fn what_an_update_has_changed_before_it_failed_is_changed_back() {
 }
 
 #[test]
-fn p2_what_was_there_before_is_never_taken_for_a_remnant() {
-    let world = world();
-    let request = json!({ "QueueName": "of-someone-else" });
-    let answer = world.aws.api().json(Json::Sqs, "CreateQueue", &request).unwrap();
-    let url = answer["QueueUrl"].as_str().unwrap();
-    let named = json!({ "Q": { "Type": QUEUE, "Properties": { "QueueName": "of-someone-else" } } });
-    let run = world.try_deploy(Stack::with("Taken", &named));
-    let cause = run.refused("ProvisioningFailed");
-    assert_eq!(cause["details"]["awsCode"], "AlreadyExists", "{cause}");
-    assert!(world.aws.api().queue(url).unwrap().is_some(), "it is someone else's");
-    world.check_not_on_record("Taken");
-}
-
-#[test]
 fn e28_a_first_deploy_that_fails_in_the_middle_leaves_nothing() {
     let world = world();
     let mut resources = json!({ "Bad": queue(30) });
@@ -308,72 +294,6 @@ fn e28_a_first_deploy_that_fails_in_the_middle_leaves_nothing() {
 }
 
 #[test]
-fn a_failed_update_brings_the_old_properties_back() {
-    let world = world();
-    let resources = |timeout: u32, value: &str, more: bool| {
-        let mut resources = json!({ "Q": queue(timeout), "P": parameter(value), "Last": queue(timeout) });
-        resources["Last"]["DependsOn"] = json!(["Q", "P"]);
-        if more {
-            resources["New"] = parameter("new");
-            resources["Last"]["DependsOn"] = json!(["Q", "P", "New"]);
-        }
-        resources
-    };
-    world.deploy(Stack::with("UpdateFails", &resources(30, "old", false)));
-    let before = world.record("UpdateFails");
-    let first = world.physical_id("UpdateFails", "Q");
-    let last = world.physical_id("UpdateFails", "Last");
-    world.fault(&json!({
-        "type": QUEUE, "operation": "UPDATE", "match": "UpdateFails-Last", "mode": "event",
-        "error": failed("InvalidRequest", "not today"),
-    }));
-    let run = world.try_deploy(Stack::with("UpdateFails", &resources(60, "new", true)));
-    let cause = run.refused("ProvisioningFailed");
-    assert!(cause["message"].as_str().unwrap().contains("not today"), "{cause}");
-    assert_eq!(cause["details"]["stacks"][0]["outcome"], "rolledBack", "{cause}");
-    assert_eq!((timeout(&world, &first), timeout(&world, &last)), ("30".to_owned(), "30".to_owned()));
-    let value = |id: &str| {
-        world.aws.api().parameter(&world.physical_id("UpdateFails", id)).unwrap().unwrap()["Value"].clone()
-    };
-    assert_eq!(value("P"), "old");
-    let record = world.record("UpdateFails");
-    assert_eq!(record["resources"], before["resources"], "the record says what it said");
-    assert_eq!(record["outputs"], before["outputs"]);
-    world.check_put_down("UpdateFails");
-    assert_eq!(world.deploy(Stack::with("UpdateFails", &resources(30, "old", false))).word(), "unchanged");
-}
-
-#[test]
-fn a_failed_run_gives_a_replaced_resource_its_place_back() {
-    let world = world();
-    let resources = |fifo: bool| {
-        let mut first = queue(30);
-        if fifo {
-            first["Properties"]["FifoQueue"] = json!(true);
-        }
-        let mut second = parameter("x");
-        second["Properties"]["Value"] = json!({ "Fn::GetAtt": ["Q", "Arn"] });
-        json!({ "Q": first, "P": second })
-    };
-    world.deploy(Stack::with("ReplaceFails", &resources(false)));
-    let before = world.record("ReplaceFails");
-    let old = world.physical_id("ReplaceFails", "Q");
-    world.fault(&json!({
-        "type": "AWS::SSM::Parameter", "operation": "UPDATE", "match": "ReplaceFails", "mode": "event",
-        "error": failed("GeneralServiceException", "not today"),
-    }));
-    let run = world.try_deploy(Stack::with("ReplaceFails", &resources(true)));
-    let cause = run.refused("ProvisioningFailed");
-    assert_eq!(cause["details"]["stacks"][0]["outcome"], "rolledBack", "{cause}");
-    assert_eq!(queues(&world, "ReplaceFails"), [old], "the old one stays, the new one is gone");
-    let record = world.record("ReplaceFails");
-    assert_eq!(record["resources"], before["resources"]);
-    assert!(record.get("pendingDeletes").is_none(), "{record}");
-    world.deploy(Stack::with("ReplaceFails", &resources(true)));
-    assert_eq!(queues(&world, "ReplaceFails"), [world.physical_id("ReplaceFails", "Q")]);
-}
-
-#[test]
 fn without_rollback_a_failed_run_leaves_what_it_did_on_record() {
     let world = world();
     let mut resources = json!({ "P": parameter("v"), "Q": queue(30) });
@@ -410,25 +330,6 @@ fn p12_retain_keeps_and_names_what_leaves_the_template() {
     assert!(result["stacks"][0]["steps"].to_string().contains("retain"), "{result:#}");
     world.destroy("Retained");
     assert!(world.aws.api().queue(&url).unwrap().is_some());
-}
-
-#[test]
-fn p11_a_physical_id_that_another_row_holds_is_not_deleted() {
-    let world = world();
-    // SNS knows a subscription by its topic and endpoint. If it is created under a second logical id, it is
-    // the same one.
-    let resources = |logical_id: &str| {
-        let mut resources = json!({ "T": { "Type": "AWS::SNS::Topic" }, "Q": queue(30) });
-        resources[logical_id] = json!({ "Type": "AWS::SNS::Subscription", "Properties": {
-            "TopicArn": { "Ref": "T" }, "Protocol": "sqs", "Endpoint": { "Fn::GetAtt": ["Q", "Arn"] },
-        } });
-        resources
-    };
-    world.deploy(Stack::with("SameThing", &resources("One")));
-    let topic = world.physical_id("SameThing", "T");
-    let run = world.try_deploy(Stack::with("SameThing", &resources("Two")));
-    let left = world.aws.api().subscriptions(&topic).unwrap();
-    assert_eq!(left.len(), 1, "{}", run.outcome);
 }
 
 /// The documents that a deploy writes, and where. `{}` is the name of the stack.

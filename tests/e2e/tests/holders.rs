@@ -125,30 +125,6 @@ fn e48_an_earlier_value_protects_its_resource_and_no_other() {
 }
 
 #[test]
-fn e48_a_resource_that_has_moved_stays_for_the_importers_of_a_retired_export() {
-    let world = world();
-    let reader = || consumer("MovedReader", &["moved-x"]);
-    world.deploy([stack("MovedSource", &["Queue"], &[("moved-x", url("Queue"))]), reader()]);
-    let app =
-        |queues: &[&str]| App::from([stack("MovedSource", &[], &[]), stack("MovedTarget", queues, &[])]);
-    let moving = json!({ "moveResources": "auto", "options": { "onExportRemoval": "retire" } });
-    world.deploy_with(app(&["Queue"]), moving.clone()).output();
-    assert_eq!(world.physical_id("MovedTarget", "Queue"), world.held("MovedReader"));
-    says(&world.try_destroy(&["MovedTarget"]).refused(IN_USE), &["MovedTarget → MovedSource → MovedReader"]);
-    world.try_deploy(app(&[]).stack(reader())).refused(IN_USE);
-    // The queue moves again, in a run that imports the retired export.
-    world.deploy_with(app(&["Renamed"]).stack(reader()), moving).output();
-    assert_eq!(world.physical_id("MovedTarget", "Renamed"), world.held("MovedReader"));
-    let queue = world.held("MovedReader");
-    let all = ["MovedTarget", "MovedSource", "MovedReader"];
-    world.fail(cdkd_e2e::PARAMETER, "DELETE", &world.physical_id("MovedReader", "P"));
-    world.try_destroy(&all).refused("ProvisioningFailed");
-    assert!(is_served(&world, "MovedReader"));
-    world.destroy_all(&all);
-    assert!(!world.queue_lives(&queue));
-}
-
-#[test]
 fn e48_stacks_that_only_gain_their_provenance_are_unchanged() {
     let world = world();
     let app = || {

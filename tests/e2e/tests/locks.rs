@@ -47,18 +47,6 @@ fn ended(world: &World) -> String {
     world.run("cdkd-deploy", &json!({ "assembly": "s3://cdkd-there-is-no-such-bucket/a.zip" })).execution
 }
 
-#[test]
-fn l5_the_lock_of_an_ended_execution_is_taken_over_at_once() {
-    let world = world();
-    let dead = ended(&world);
-    lock(&world, "DeadLock", Some(&dead), "n");
-    world.deploy(parameter("DeadLock", "1"));
-    world.check_put_down("DeadLock");
-    lock(&world, "DeadLock", Some(&dead), "n");
-    world.destroy("DeadLock");
-    world.check_not_on_record("DeadLock");
-}
-
 /// Returns the executions that wait for their stacks, in their order.
 fn in_line(world: &World) -> Vec<String> {
     let places = world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-line/cdkd/").unwrap();

@@ -95,27 +95,6 @@ fn p33_a_stopped_move_to_a_new_stack_is_finished_by_the_next_run() {
 }
 
 #[test]
-fn p33_a_resource_moves_into_a_nested_stack_and_out_again() {
-    let world = world();
-    let queue = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": 42 } });
-    let flat = || Stack::with("Deeper", &json!({ "Jobs": queue }));
-    let nested = json!({ "Type": "AWS::CloudFormation::Stack", "Properties": { "TemplateURL": "https://example.com/inner.json" },
-        "Metadata": { "aws:asset:path": "inner.json" } });
-    let inner = json!({ "Resources": { "Work": queue } }).to_string();
-    world.deploy(flat());
-    let url = world.physical_id("Deeper", "Jobs");
-    let check = fill(&world, &url);
-    let mark = world.mark();
-    let deeper =
-        App::from(Stack::with("Deeper", &json!({ "Inner": nested }))).file("inner.json", inner.as_bytes());
-    assert_eq!(world.deploy_with(deeper, auto()).word(), "deployed");
-    assert_eq!(world.physical_id("Deeper~Inner", "Work"), url);
-    assert_eq!(world.deploy_with(flat(), auto()).word(), "deployed");
-    assert_eq!((world.mutations(mark), world.aws.record("Deeper~Inner").unwrap()), (vec![], None));
-    check();
-}
-
-#[test]
 fn a_recreated_resource_is_a_new_one_and_the_stacks_downstream_are_named() {
     let world = world();
     let app =

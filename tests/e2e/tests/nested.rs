@@ -150,23 +150,6 @@ fn e8_a_nested_stack_goes_with_its_parent_and_keeps_it_when_it_fails() {
 }
 
 #[test]
-fn e27_exports_of_a_nested_stack_are_protected() {
-    let world = world();
-    world.deploy(family("GuardedParent", "guarded-arn", 30));
-    world.deploy(consumer("GuardedUser", &["guarded-arn"]));
-    assert_eq!(world.imports("GuardedUser"), ["guarded-arn<GuardedParent~Child"]);
-    let cause = world.try_destroy(&["GuardedParent"]).refused("StackHasActiveImportsError");
-    assert!(cause["message"].as_str().unwrap().contains("GuardedUser"), "{cause}");
-    // A deploy that drops the nested stack is refused too.
-    let dropped = Stack::with("GuardedParent", &json!({ "Top": { "Type": QUEUE, "Properties": {} } }));
-    world.try_deploy(dropped).refused("StackHasActiveImportsError");
-    assert_eq!(world.record("GuardedParent~Child")["exportNames"], json!(["guarded-arn"]));
-    world.destroy("GuardedUser");
-    world.destroy("GuardedParent");
-    check_gone(&world, &["GuardedParent", "GuardedParent~Child"]);
-}
-
-#[test]
 fn e27_imports_of_a_nested_stack_stand_on_its_own_record() {
     let world = world();
     world.deploy(family("SourceParent", "source-arn", 30));

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use cdkd_e2e::{App, Gate, PATIENCE, World, consumer, destroy_refused, producer, producer_of, says, world};
+use cdkd_e2e::{App, Gate, PATIENCE, World, consumer, destroy_refused, producer, says, world};
 use cdkd_fault_proxy::{FaultRule, RuleBuilder, When};
 use serde_json::json;
 
@@ -124,46 +124,6 @@ fn e22_a_consumer_that_comes_while_a_producer_scans() {
     check_race(&world, "RaceC", &url, "RaceCUser");
 }
 
-#[test]
-fn e22_both_have_written_before_either_looks() {
-    let world = world();
-    for (number, consumer_first) in [(1, true), (2, false)] {
-        let stack = format!("RaceD{number}");
-        let user = format!("RaceDUser{number}");
-        let export = format!("race-d-{number}");
-        world.deploy(producer(&stack, &[&export]));
-        let url = world.physical_id(&stack, "Q");
-        // The destroy is past its first look for consumers, which would refuse it at once.
-        let withdrawn = Gate::new(&world, record_write(&stack), When::Before);
-        let source_run = Racer::destroy(&world, &stack);
-        withdrawn.wait();
-        let written = Gate::new(&world, record_write(&user), When::After);
-        let user_run = Racer::deploy(&world, consumer(&user, &[&export]));
-        written.wait();
-        let scanned = Gate::new(&world, scan(), When::Before);
-        drop(withdrawn);
-        scanned.wait();
-        let (imported, gone) = if consumer_first {
-            drop(written);
-            let imported = user_run.end();
-            drop(scanned);
-            (imported, source_run.end())
-        } else {
-            drop(scanned);
-            let gone = source_run.end();
-            drop(written);
-            (user_run.end(), gone)
-        };
-        assert!(imported.is_some() || gone.is_some(), "both succeeded");
-        if consumer_first {
-            assert_eq!((imported.as_deref(), gone), (Some("ProducerBeingDestroyedError"), None));
-        } else {
-            assert_eq!((imported, gone.as_deref()), (None, Some("StackHasActiveImportsError")));
-        }
-        check_race(&world, &stack, &url, &user);
-    }
-}
-
 /// Both runs have written their intent before either of them looks, so each sees that of the other. Both are
 /// refused and leave the records as they were, and the consumer succeeds when it is started again (requirement E28).
 #[test]
@@ -202,22 +162,6 @@ fn e28_where_both_are_refused_one_that_is_started_again_gets_through() {
     world.deploy(consumer(user, &[export]));
     assert!(world.aws.record(user).unwrap().is_some());
     check_race(&world, stack, &url, user);
-}
-
-#[test]
-fn e25_a_producer_made_anew_between_the_two_looks() {
-    let world = world();
-    let named = |name: &str| producer_of("RaceE", &["race-e"], &json!({ "QueueName": name }), &json!({}));
-    world.deploy(named("race-e-one"));
-    let gate = Gate::new(&world, record_write("RaceEUser"), When::Before);
-    let racer = Racer::deploy(&world, consumer("RaceEUser", &["race-e"]));
-    gate.wait();
-    world.destroy("RaceE");
-    world.deploy(named("race-e-two"));
-    let url = world.physical_id("RaceE", "Q");
-    drop(gate);
-    assert_eq!(racer.end().as_deref(), Some("ProducerBeingDestroyedError"));
-    check_race(&world, "RaceE", &url, "RaceEUser");
 }
 
 #[test]

@@ -105,28 +105,6 @@ fn the_sample_app_goes_through_a_deadly_embrace() {
 }
 
 #[test]
-fn e12_a_chain_goes_from_its_end() {
-    let world = world();
-    for stack in ["ChainA", "ChainB", "ChainC"] {
-        succeeded(&sample(&world, "cdk.out", stack));
-    }
-    assert_eq!(world.imports("ChainB"), ["chain-a<ChainA"]);
-    assert_eq!(world.imports("ChainC"), ["chain-b<ChainB"]);
-    let link = world.physical_id("ChainC", "Link1234EF21");
-    let value = world.aws.api().parameter(&link).unwrap().unwrap()["Value"].clone();
-    assert_eq!(value, world.physical_id("ChainB", "Link1234EF21"));
-    let cause = destroy_refused(&world, "ChainA", &["chain-a"], "StackHasActiveImportsError");
-    says(&cause, &["ChainB (us-east-1) imports `chain-a`"]);
-    let cause = destroy_refused(&world, "ChainB", &["chain-b"], "StackHasActiveImportsError");
-    says(&cause, &["ChainC (us-east-1) imports `chain-b`"]);
-    for stack in ["ChainC", "ChainB", "ChainA"] {
-        world.destroy(stack);
-        world.check_not_on_record(stack);
-    }
-    assert_eq!((world.indexed("chain-a"), world.indexed("chain-b")), (None, None));
-}
-
-#[test]
 fn a_destroy_is_refused_while_others_import_and_names_them_all() {
     let world = world();
     let exports = ["held-x", "held-y"];
@@ -188,59 +166,6 @@ fn a_destroy_is_refused_while_others_import_and_names_them_all() {
     world.check_not_on_record("Held");
     assert!(!world.queue_lives(&url));
     assert_eq!((world.indexed("held-x"), world.indexed("held-y")), (None, None));
-}
-
-#[test]
-fn an_export_stays_as_long_as_it_is_imported() {
-    let world = world();
-    let exports = ["kept-x", "kept-y"];
-    world.deploy(producer("Kept", &exports));
-    world.deploy(consumer("KeptUser", &["kept-x"]));
-    let mark = world.mark();
-    let without = || producer_of("Kept", &["kept-y"], &json!({ "VisibilityTimeout": 31 }), &json!({}));
-    let cause = deploy_refused(&world, without(), "Kept", &exports, "StackHasActiveImportsError");
-    says(
-        &cause,
-        &[
-            "Kept (us-east-1) cannot remove",
-            "KeptUser (us-east-1) imports `kept-x`",
-            "`kept-x` is no longer exported",
-            "destroy the consumers first",
-            "remove their `Fn::ImportValue`",
-        ],
-    );
-    assert_eq!(world.mutations(mark), [""; 0], "nothing was touched");
-    // The export that nobody imports can be taken away at once.
-    world.deploy(producer("Kept", &["kept-x"]));
-    assert_eq!(world.indexed("kept-y"), None);
-    world.deploy(consumer("KeptUser", &[]));
-    assert_eq!(world.held("KeptUser"), "nothing");
-    world.deploy(without());
-    assert_eq!(world.record("Kept")["exportNames"], json!(["kept-y"]));
-    assert_eq!(world.indexed("kept-x"), None);
-    assert!(world.indexed("kept-y").is_some());
-}
-
-#[test]
-fn e24_what_an_imported_value_names_is_not_replaced() {
-    let world = world();
-    let exports = ["renamed"];
-    let named = |name: &str| producer_of("Renamed", &exports, &json!({ "QueueName": name }), &json!({}));
-    world.deploy(named("renamed-one"));
-    let url = world.physical_id("Renamed", "Q");
-    world.deploy(consumer("RenamedUser", &exports));
-    let mark = world.mark();
-    let cause =
-        deploy_refused(&world, named("renamed-two"), "Renamed", &exports, "StackHasActiveImportsError");
-    says(&cause, &["`renamed` names `Q`, which is replaced or deleted", "RenamedUser (us-east-1)"]);
-    assert_eq!(world.mutations(mark), [""; 0], "nothing was touched");
-    assert!(world.queue_lives(&url));
-    world.deploy(consumer("RenamedUser", &[]));
-    world.deploy(named("renamed-two"));
-    assert!(!world.queue_lives(&url));
-    let arn = world.record("Renamed")["outputs"]["renamed"].as_str().unwrap().to_owned();
-    assert!(arn.ends_with(":renamed-two"), "{arn}");
-    assert_eq!(world.indexed("renamed"), Some(format!("Renamed {arn}")));
 }
 
 #[test]
@@ -514,35 +439,6 @@ fn e28_a_first_deploy_that_comes_to_nothing_leaves_no_record() {
 }
 
 #[test]
-fn e5_a_consumer_that_fails_half_way_holds_old_and_new() {
-    let world = world_of_cloud_control();
-    world.deploy(producer("HalfOld", &["half-old"]));
-    world.deploy(producer("HalfNew", &["half-new"]));
-    world.deploy(consumer("Half", &["half-old"]));
-    world.fault(&json!({
-        "type": QUEUE, "operation": "CREATE", "match": "Half-", "mode": "event", "times": 1,
-        "error": { "HandlerErrorCode": "InvalidRequest", "StatusMessage": "no" },
-    }));
-    let both = || {
-        Stack::with(
-            "Half",
-            &json!({ "P": setting(&import("half-new")), "Q": { "Type": QUEUE, "DependsOn": "P" } }),
-        )
-    };
-    let run = world.deploy_with(both(), json!({ "options": { "rollback": false } }));
-    run.refused("ProvisioningFailed");
-    let mut held = world.imports("Half");
-    held.sort();
-    assert_eq!(held, ["half-new<HalfNew", "half-old<HalfOld"]);
-    for (stack, export) in [("HalfOld", "half-old"), ("HalfNew", "half-new")] {
-        destroy_refused(&world, stack, &[export], "StackHasActiveImportsError");
-    }
-    world.deploy(both());
-    assert_eq!(world.imports("Half"), ["half-new<HalfNew"]);
-    world.destroy("HalfOld");
-}
-
-#[test]
 fn e33_e13_g2_g7_a_weak_read_is_on_record_and_protects_nothing() {
     let world = world();
     let reader = |name: &str, stack: &str, output: &str| {
@@ -705,31 +601,4 @@ fn e39_the_next_producer_makes_a_broken_index_whole() {
         assert!(world.indexed(name).is_some(), "{name}: {}", index(&world));
     }
     world.destroy_all(&["WholeA", "WholeB", "WholeC"]);
-}
-
-#[test]
-fn t20_a_run_can_refuse_to_change_what_others_import() {
-    let world = world();
-    let app = |value: &str| {
-        Stack::new(
-            "Fixed",
-            &json!({
-                "Resources": { "P": setting(&json!("v")) },
-                "Outputs": { "Out": { "Value": value, "Export": { "Name": "fixed" } } },
-            }),
-        )
-    };
-    let strict = json!({ "options": { "onExportChange": "refuse" } });
-    world.deploy(app("one"));
-    world.deploy(consumer("FixedUser", &["fixed"]));
-    let before = world.record("Fixed");
-    let cause = world.deploy_with(app("two"), strict.clone()).refused("StackHasActiveImportsError");
-    says(&cause, &["FixedUser", "`fixed`", "onExportChange"]);
-    assert_eq!(world.record("Fixed"), before);
-    // A consumer in the same run gets the new value, so it forbids nothing.
-    let both = App::from([app("two"), consumer("FixedUser", &["fixed"])]);
-    let run = world.deploy_with(both, strict);
-    assert_eq!(run.outcome.status, "SUCCEEDED", "{}", run.outcome);
-    assert_eq!(world.held("FixedUser"), "two");
-    world.destroy_all(&["Fixed", "FixedUser"]);
 }

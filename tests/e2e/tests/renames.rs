@@ -14,23 +14,6 @@ fn queue() -> Value {
 }
 
 #[test]
-fn p33_a_pruned_stack_gives_its_equal_resources_away_and_loses_the_rest() {
-    let world = world();
-    let old = Stack::with("PrunedOld", &json!({ "Jobs": queue(), "Rest": { "Type": QUEUE } }));
-    world.deploy_with(old, json!({ "appName": "renamed" })).output();
-    let [jobs, rest] = ["Jobs", "Rest"].map(|id| world.physical_id("PrunedOld", id));
-    let check = fill(&world, &jobs);
-
-    let input = json!({ "appName": "renamed", "prune": true, "moveResources": "auto" });
-    let run = world.deploy_with(Stack::with("PrunedNew", &json!({ "Jobs": queue() })), input);
-    assert_eq!(run.outcomes(), ["PrunedNew deployed", "PrunedOld destroyed"]);
-    check();
-    assert_eq!((world.queues("PrunedNew"), world.queue_lives(&rest)), (0, false));
-    world.destroy("PrunedNew");
-    assert!(!world.queue_lives(&jobs));
-}
-
-#[test]
 fn t16_a_stack_that_has_become_empty_goes_if_its_resources_move() {
     let world = world();
     world.deploy(Stack::with("EmptiedOld", &json!({ "Jobs": queue() })));

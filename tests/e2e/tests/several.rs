@@ -74,11 +74,6 @@ fn succeeded(run: &Run) {
     assert_eq!(run.outcome.status, "SUCCEEDED", "{}", run.outcome);
 }
 
-/// Returns a producer with a queue of this name and a parameter `Stays`.
-fn named(stack: &str, export: &str, queue: &str) -> Stack {
-    producer_of(stack, &[export], &json!({ "QueueName": queue }), &json!({ "Stays": setting(&json!("v")) }))
-}
-
 #[test]
 fn e12_producer_and_consumer_in_one_run() {
     let world = world_of_cloud_control();

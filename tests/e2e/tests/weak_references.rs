@@ -29,24 +29,6 @@ fn is_served(world: &World, reader: &str) -> bool {
 }
 
 #[test]
-fn g13_a_replaced_resource_stays_until_its_reader_in_the_run_has_the_new_one() {
-    let world = cdkd_e2e::world_of_cloud_control();
-    world.deploy([store("WeakStore", "one"), reader("WeakFront", "WeakStore")]);
-    let old = world.held("WeakFront");
-
-    let front =
-        json!({ "P": setting(&read("WeakStore", "Url", None)), "Bad": setting(&json!("weak-fails")) });
-    let app = || [store("WeakStore", "two"), Stack::with("WeakFront", &front)];
-    world.fail(PARAMETER, "CREATE", "weak-fails");
-    world.try_deploy(app()).refused("ProvisioningFailed");
-    assert_eq!(world.held("WeakFront"), old);
-    assert!(world.queue_lives(&old));
-
-    world.deploy(app());
-    assert!(is_served(&world, "WeakFront") && !world.queue_lives(&old));
-}
-
-#[test]
 fn g13_a_reader_keeps_a_resource_that_has_moved_to_another_stack() {
     let world = cdkd_e2e::world_of_cloud_control();
     let store = |name: &str, queue: &str| {

@@ -41,18 +41,6 @@ pub(super) fn endpoints(api: &Api, topic: &str) -> Vec<String> {
     api.subscriptions(topic).unwrap().into_iter().map(|subscription| subscription.endpoint).collect()
 }
 
-/// Puts an item into a table whose key is `id`.
-pub(super) fn fill(world: &World, table: &str) {
-    let request = json!({ "TableName": table, "Item": { "id": { "S": "first" } } });
-    world.aws.api().json(Json::DynamoDb, "PutItem", &request).unwrap();
-}
-
-#[track_caller]
-pub(super) fn check_filled(world: &World, table: &str) {
-    let found = world.aws.api().json(Json::DynamoDb, "Scan", &json!({ "TableName": table }));
-    assert!(found.is_ok_and(|found| found["Count"] == 1), "the data of {table} is lost");
-}
-
 /// Returns the answer of a service with the protocol REST-JSON, if it knows the path.
 pub(super) fn get(world: &World, service: &str, path: &str) -> Option<Value> {
     let answer = world.aws.api().rest_ok(service, http::Method::GET, path, &[], &[]).ok()?;

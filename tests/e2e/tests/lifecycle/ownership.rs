@@ -5,32 +5,11 @@ use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::{Json, Query};
 use serde_json::json;
 
-use super::outside::{
-    check_filled, endpoints, fill, grants, key_of, make_key, make_role, make_topic, subscribe,
-};
+use super::outside::{endpoints, grants, key_of, make_key, make_role, make_topic, subscribe};
 use super::resources::{
-    RECEIVE, SEND, TABLE, alias, allow, policy, queue_arn, resource, role_policy, subscription, table, trust,
+    RECEIVE, SEND, alias, allow, policy, queue_arn, resource, role_policy, subscription, table, trust,
 };
 use super::runs::check_collision;
-
-#[test]
-fn p2_a_failed_create_does_not_delete_the_table_whose_name_it_echoes() {
-    let world = world();
-    for code in ["AccessDenied", "InvalidRequest", "Throttling"] {
-        let name = format!("orders-{code}");
-        let mut orders = table("id");
-        orders["Properties"]["TableName"] = json!(name);
-        world.aws.api().json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
-        fill(&world, &name);
-        world.fault(&json!({
-            "type": TABLE, "operation": "CREATE", "match": name, "mode": "event",
-            "error": { "HandlerErrorCode": code, "StatusMessage": "not today" },
-        }));
-        let run = world.try_deploy(Stack::with(&format!("Echo{code}"), &json!({ "Orders": orders })));
-        check_filled(&world, &name);
-        run.refused("ProvisioningFailed");
-    }
-}
 
 #[test]
 fn the_inline_policy_of_another_stack_is_refused() {

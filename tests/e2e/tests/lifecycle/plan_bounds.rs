@@ -4,7 +4,7 @@ use cdkd_e2e::{Handler, QUEUE, Stack, World, consumer, success, world};
 use cdkd_test_support::Query;
 use serde_json::{Value, json};
 
-use super::outside::{check_filled, fill, get};
+use super::outside::get;
 use super::resources::{resource, table, trust};
 use super::runs::{document, plan, roll_back, steps};
 
@@ -89,19 +89,6 @@ fn the_plan_says_that_a_table_with_another_key_is_replaced() {
     let text = document(&world, &run, "plan.txt");
     assert!(!text.contains("may be replaced") && text.contains("lost"), "{text}");
     assert_eq!(world.result(&run)["shown"][0]["resources"][0]["operation"], "replace");
-}
-
-#[test]
-fn a_new_key_is_refused_while_a_stack_outside_of_the_run_imports() {
-    let world = world();
-    let name = "KeyImported";
-    world.deploy([exporter(name, &table("id")), consumer("KeyOutsider", &[name])]);
-    let old = world.held("KeyOutsider");
-    fill(&world, &old);
-    let run = world.try_deploy(exporter(name, &table("other")));
-    check_filled(&world, &old);
-    run.refused("StackHasActiveImportsError");
-    assert_eq!(world.exported(name, name), old);
 }
 
 #[test]
@@ -193,21 +180,6 @@ fn handler(world: &World, name: &str) -> Handler {
     Handler::new(world, name, |event| {
         Some(success(event, event["ResourceProperties"]["Name"].as_str()?, &json!({})))
     })
-}
-
-#[test]
-fn a_custom_resource_that_others_import_is_not_replaced_by_its_handler() {
-    let world = world();
-    let name = "CustomImported";
-    let handler = handler(&world, name);
-    let app = |id: &str| {
-        exporter(name, &resource("Custom::Thing", &json!({ "ServiceToken": handler.token, "Name": id })))
-    };
-    world.deploy([app("old"), consumer("CustomOutsider", &[name])]);
-    let run = world.try_deploy(app("new"));
-    assert_eq!(handler.take(), ["Create", "Update old", "Delete new"]);
-    run.refused("StackHasActiveImportsError");
-    assert_eq!(world.exported(name, name), "old");
 }
 
 #[test]

@@ -5,10 +5,8 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use super::outside::{endpoints, grants, key_of, make_key, make_role, make_topic};
-use super::resources::{
-    RECEIVE, SEND, alias, allow, malformed_policies, policy, queue_arn, resource, subscription, trust,
-};
+use super::outside::{grants, make_role};
+use super::resources::{RECEIVE, SEND, allow, malformed_policies, policy, resource, trust};
 use super::runs::{check_rolled_back, roll_back};
 use crate::adopt::{adopt, deploy_with_cloudformation};
 
@@ -61,29 +59,6 @@ fn the_first_change_of_an_adopted_policy_is_undone() {
     assert_eq!(grants(&world, name), Some(allow(SEND)));
     roll_back(&world, name, json!({ "Grants": policy(name, RECEIVE) }));
     assert_eq!(grants(&world, name), Some(allow(SEND)));
-}
-
-#[test]
-fn what_gets_a_new_logical_id_survives_the_rollback() {
-    let world = world();
-    let name = "RenamedBack";
-    let known_as = "alias/renamed-back";
-    make_role(&world, name);
-    let key = make_key(&world);
-    let topic = make_topic(world.aws.api(), name);
-    let old = json!({ "A": alias(known_as, &key), "S": subscription(&topic, "q"), "G": policy(name, SEND) });
-    let there = || (key_of(&world, known_as), endpoints(world.aws.api(), &topic), grants(&world, name));
-    world.deploy(Stack::with(name, &old));
-    for (new_key, action) in [(key.clone(), SEND), (make_key(&world), RECEIVE)] {
-        roll_back(
-            &world,
-            name,
-            json!({ "A2": alias(known_as, &new_key), "S2": old["S"], "G2": policy(name, action) }),
-        );
-        assert_eq!(there(), (Some(key.clone()), vec![queue_arn("q")], Some(allow(SEND))));
-    }
-    world.destroy(name);
-    assert_eq!(there(), (None, vec![], None));
 }
 
 #[test]

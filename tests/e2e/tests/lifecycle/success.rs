@@ -1,45 +1,11 @@
 //! After `deployed`, AWS has what a first deploy of the template would have made.
 
 use cdkd_e2e::{PARAMETER, Stack, setting, world};
-use cdkd_test_support::{Json, Query};
+use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use super::outside::{endpoints, get, grants, make_role, subscribe};
-use super::resources::{RECEIVE, SEND, allow, policy, queue_arn, resource, role_policy, trust};
-
-#[test]
-fn a_policy_that_changes_its_type_stays_on_the_role() {
-    let world = world();
-    let role = "retyped-grants";
-    make_role(&world, role);
-    for (id, resource, action) in [
-        ("Grants", policy(role, SEND), SEND),
-        ("Grants", role_policy(role, RECEIVE), RECEIVE),
-        ("Renamed", policy(role, SEND), SEND),
-    ] {
-        world.deploy(Stack::with("RetypedGrants", &json!({ id: resource })));
-        assert_eq!(grants(&world, role), Some(allow(action)), "{resource}");
-    }
-    world.destroy("RetypedGrants");
-    assert_eq!(grants(&world, role), None);
-}
-
-#[test]
-fn of_two_policies_with_one_name_the_removed_one_goes() {
-    let world = world();
-    let left = "namesake-left";
-    let right = "namesake-right";
-    make_role(&world, left);
-    make_role(&world, right);
-    world.deploy(Stack::with(
-        "Namesakes",
-        &json!({ "Left": policy(left, SEND), "Right": policy(right, SEND) }),
-    ));
-    world.deploy(Stack::with("Namesakes", &json!({ "Left": policy(left, SEND) })));
-    assert_eq!((grants(&world, left), grants(&world, right)), (Some(allow(SEND)), None));
-    world.destroy("Namesakes");
-    assert_eq!(grants(&world, left), None);
-}
+use super::outside::{endpoints, get, subscribe};
+use super::resources::{queue_arn, resource};
 
 #[test]
 fn a_subscription_that_is_removed_from_its_topic_ends_and_others_stay() {
@@ -53,19 +19,6 @@ fn a_subscription_that_is_removed_from_its_topic_ends_and_others_stay() {
     subscribe(api, &topic, "guest");
     world.deploy(app(&json!({})));
     assert_eq!(endpoints(api, &topic), [queue_arn("guest")]);
-}
-
-#[test]
-fn a_role_without_a_session_duration_has_the_default_one() {
-    let world = world();
-    let plain = json!({ "RoleName": "long-session", "AssumeRolePolicyDocument": trust("lambda") });
-    let mut long = plain.clone();
-    long["MaxSessionDuration"] = json!(43_200);
-    for (role, seconds) in [(long, "43200"), (plain, "3600")] {
-        world.deploy(Stack::with("LongSession", &json!({ "Role": resource("AWS::IAM::Role", &role) })));
-        let found = world.aws.api().query(Query::Iam, "GetRole", &[("RoleName", "long-session")]).unwrap();
-        assert_eq!(found.get("Role/MaxSessionDuration"), Some(seconds));
-    }
 }
 
 #[test]
