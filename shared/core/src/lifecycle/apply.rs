@@ -266,6 +266,7 @@ impl<'d> Deploy<'d> {
                 .hint(format!("take the change back, or allow the loss with `--allow-data-loss {name}`"))
                 .detail("logicalId", step.logical_id.as_str()));
         }
+        plan::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }

@@ -23,6 +23,7 @@ pub mod pins;
 mod planned_values;
 pub mod provenance;
 mod recorded;
+pub(crate) mod regional_exports;
 mod releasable;
 mod release;
 mod removed;
@@ -55,7 +56,7 @@ pub use order::{dependencies_first, typical_seconds, weights};
 pub use parts::deleted_with_parent;
 pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
 pub use planned_values::{PlannedResources, has_to_be_read};
-pub use recorded::{Recorded, unread_attributes};
+pub use recorded::{Recorded, RecordedSoFar, unread_attributes};
 pub use releasable::{check_current_imports, check_releasable};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, check_new_stack_id, copied_policies,

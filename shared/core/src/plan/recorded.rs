@@ -31,6 +31,19 @@ impl Resources for Recorded<'_> {
     }
 }
 
+/// The same, but an attribute that a resource lacks counts as unknown, because an update may bring it.
+pub struct RecordedSoFar<'r>(pub &'r Record);
+
+impl Resources for RecordedSoFar<'_> {
+    fn reference(&self, logical_id: &str) -> Node {
+        Recorded(self.0).reference(logical_id)
+    }
+
+    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
+        Ok(Recorded(self.0).attribute(logical_id, name).unwrap_or_else(|_| pending(logical_id, Some(name))))
+    }
+}
+
 pub(super) fn pending(logical_id: &str, attribute: Option<&str>) -> Node {
     Node::Unknown(Reason::Pending {
         logical_id: logical_id.to_owned(),
@@ -109,7 +122,9 @@ pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> 
     if let Some(near) = nearest(name, known) {
         error = error.hint(format!("did you mean `{near}`?"));
     }
-    if custom && state.stack().is_some() {
+    if state.is_imported() && state.changed_by_hand().next().is_some() {
+        error = error.hint(format!("an import does not change `{logical_id}`; import it first, and use the attribute from the next deploy on"));
+    } else if custom && state.stack().is_some() {
         // The stack of a remaining custom resource tells only the attributes that are known already.
         error = error.hint(
             "an adoption learns only the attributes that are in use; run `cdkdctl release`, deploy this change with `cdk deploy`, and adopt the stack again",

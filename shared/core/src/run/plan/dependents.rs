@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{RunPlan, StackPlan, regional_exports};
+use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::RecordKey;
-use crate::plan::Step;
+use crate::plan::{Step, regional_exports};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::removed::RemovedResources;
 use crate::resource_types::facts;

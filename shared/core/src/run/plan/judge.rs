@@ -12,7 +12,7 @@ use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::losses::loses_data;
 use crate::plan::show::approval;
-use crate::plan::{Operation, Plan, Step, changes_permissions};
+use crate::plan::{Operation, Plan, Step, changes_permissions, regional_exports};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, Task};
@@ -109,7 +109,9 @@ impl Judge<'_> {
         self.verdict.refuse(task.refusals_as_errors());
         self.verdict.refuse(plan.protections());
         self.verdict.refuse(plan.lost_parameters());
-        self.verdict.refuse(plan.stacks.iter().flat_map(StackPlan::refusals_of_regional_exports));
+        self.verdict.refuse(
+            plan.stacks.iter().flat_map(|stack| regional_exports::refusals(stack.plan(), stack.record())),
+        );
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
@@ -163,7 +165,7 @@ impl Judge<'_> {
             }));
         }
         warnings.extend(plan.warning_of_dependents(stack, &self.edges));
-        warnings.extend(stack.warnings_of_regional_exports());
+        warnings.extend(regional_exports::warnings(stack.plan()));
         if deployment.stack.restoration().is_none() {
             warnings.extend(plan.warnings_of_empty_twins(stack));
         }

@@ -18,7 +18,6 @@ mod owners;
 mod parameters;
 mod planner;
 mod readers;
-mod regional_exports;
 mod snapshots;
 mod surroundings;
 #[cfg(test)]

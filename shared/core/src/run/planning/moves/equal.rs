@@ -10,7 +10,7 @@ use super::{Move, Mover, MovingStack, describe};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::snapshots::{self, Capture, Freshness, has_hashed_id};
-use crate::plan::{self, Plan, PropertyChange, Recorded, RequiredChange, identity};
+use crate::plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};
 use crate::provider::{self, Subject};
 use crate::references::exports::{self, OutputEntries};
 use crate::references::imported::Imported;
@@ -84,9 +84,10 @@ enum Likeness {
     InRenamedStack,
     /// The template gives both the same name in AWS, whatever else differs.
     SameName,
-    /// They differ at most in their tags, and have the same id in nested stacks with the same ids.
+    /// Their nested stacks have the same ids too.
     SameNestedId,
     SameId,
+    SameNestedIdButForTags,
     SameIdButForTags,
     Equal,
     /// CDK writes construct paths into tags, and stacks have tags of their own.
@@ -164,7 +165,7 @@ impl Mover {
         };
         let tree = stack.tree()?;
         let leaving = self.leaving_types();
-        let known = ValueSources { resources: &Recorded(&own.record), imports };
+        let known = ValueSources { resources: &RecordedSoFar(&own.record), imports };
         let needs = tree.dependencies()?;
         let newcomer = |id: &String| {
             let type_name = own
@@ -396,13 +397,13 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let mut differing = changed(before, &new.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
     let has_same_id = parts(id).1 == parts(&new.id).1;
+    let has_same_nested_id = id == new.id && !parts(id).0.is_empty();
     let is_tags = |name: &String| {
         schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
     };
     match differing.as_slice() {
-        _ if id == new.id && !parts(id).0.is_empty() && differing.iter().all(is_tags) => {
-            Some(Likeness::SameNestedId)
-        }
+        [] if has_same_nested_id => Some(Likeness::SameNestedId),
+        [only] if is_tags(only) && has_same_nested_id => Some(Likeness::SameNestedIdButForTags),
         [] if has_same_id => Some(Likeness::SameId),
         [] => Some(Likeness::Equal),
         _ if companion(type_name)

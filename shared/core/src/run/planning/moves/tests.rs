@@ -22,9 +22,13 @@ fn queue(delay: u32) -> Value {
 
 /// Returns a stack that has `deployed` on record, each with its logical id in lower case as its physical id.
 fn stack(name: &str, deployed: &Value, wanted: &Value) -> UnplannedStack {
+    stack_of(name, deployed, &json!({"Resources": wanted}))
+}
+
+fn stack_of(name: &str, deployed: &Value, template: &Value) -> UnplannedStack {
     let config = json!({"stack": name, "region": "us-east-1", "parameters": {"run": {}, "manifest": {}}, "tags": {},
         "terminationProtection": false, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0}});
-    let template = json!({"Resources": wanted}).to_string().into_bytes();
+    let template = template.to_string().into_bytes();
     let inputs =
         StackInputs::new(StackConfig::deserialize(config).unwrap(), [(String::new(), template)].into())
             .unwrap();
@@ -431,5 +435,16 @@ fn a_record_moves_although_its_name_is_spelled_differently() {
     let record = |name: &str| json!({"Type": "AWS::Route53::RecordSet", "Properties": {"Name": name, "Type": "A", "HostedZoneId": "Z1"}});
     let mut stacks =
         [stack("Api", &json!({"Old": record("a.example.com")}), &json!({"New": record("a.example.com.")}))];
+    assert_eq!(told(&auto(&mut stacks)), ["Api.Old Api.New"]);
+}
+
+#[test]
+fn an_output_that_comes_with_an_update_does_not_stop_the_search() {
+    let table = |properties: Value| json!({"Type": "AWS::DynamoDB::Table", "Properties": properties});
+    let template = json!({
+        "Resources": {"New": queue(1), "Table": table(json!({"StreamSpecification": {"StreamViewType": "KEYS_ONLY"}}))},
+        "Outputs": {"Stream": {"Value": {"Fn::GetAtt": ["Table", "StreamArn"]}}},
+    });
+    let mut stacks = [stack_of("Api", &json!({"Old": queue(1), "Table": table(json!({}))}), &template)];
     assert_eq!(told(&auto(&mut stacks)), ["Api.Old Api.New"]);
 }
