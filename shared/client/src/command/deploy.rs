@@ -1,5 +1,6 @@
 //! `deploy` and `publish-assets`.
 
+use std::cell::Cell;
 use std::num::NonZero;
 use std::path::PathBuf;
 
@@ -78,6 +79,8 @@ pub struct Deploy {
     /// Accepted, but not needed: each deploy updates code directly
     #[arg(long, alias = "hotswap-fallback")]
     hotswap: bool,
+    #[arg(skip)]
+    has_run: Cell<bool>,
 }
 
 impl Deploy {
@@ -119,8 +122,8 @@ impl Deploy {
         approver.is_installation_proven = earlier.is_some_and(|earlier| {
             earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
-        if earlier.is_some() {
-            // The first deploy has replaced these resources.
+        if self.has_run.get() {
+            // Even a run that has failed may have replaced these resources, and they may have data by now.
             request.input.recreate.clear();
         }
         // Saving a file is no consent to the loss of data.
@@ -136,6 +139,7 @@ impl Deploy {
             Box::pin(self.planning.reach_accounts(&mut request, terminal)).await?;
         }
         let ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
+        self.has_run.set(true);
         let outputs = show::outputs_of_stacks(&ended.view);
         let written = outputs_file.map_or(Ok(()), |file| write(&file, &format!("{outputs:#}\n")));
         if let Some(error) = ended.error {
