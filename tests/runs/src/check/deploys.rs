@@ -43,6 +43,10 @@ struct PastDeploy {
     found: Vec<(Option<usize>, Option<String>)>,
     /// The stacks from which resources may have moved in.
     sources: BTreeSet<StackName>,
+    /// Whether a move between the stack and another one was unfinished before it.
+    finds_move: bool,
+    /// The serials of the resources that had arrived by such a move, and that the stack had not published yet.
+    arrived: BTreeSet<u64>,
 }
 
 /// A version of a stack, with the value of its parameter.
@@ -228,6 +232,11 @@ impl Undoing<'_> {
         found.all(|other| other == Some(first)).then_some(first)
     }
 
+    /// Whether a resource was between two stacks at the time to which the rollback goes back.
+    pub fn was_on_its_way(&self, serial: u64) -> bool {
+        self.undone.values().any(|deploys| firsts(deploys).all(|deploy| deploy.arrived.contains(&serial)))
+    }
+
     /// Returns the resources that a stack may have forgotten in the deploy, by their paths.
     pub fn forgotten(&self, stack: StackName) -> impl Iterator<Item = (&String, &String)> {
         self.undone
@@ -262,7 +271,7 @@ impl Undoing<'_> {
             since.any(|deploy| deploy.sources.contains(&stack) && !goes_back(other, &deploy.run))
         });
         deploys.len() >= KEPT_REVISIONS
-            || firsts(deploys).any(|deploy| deploy.may_lack_revision)
+            || firsts(deploys).any(|deploy| deploy.may_lack_revision || deploy.finds_move)
             || self.is_alone
                 && deploys
                     .iter()
@@ -403,7 +412,17 @@ impl Scene<'_> {
         for other in self.runs.iter().filter(|other| other.execution != run.execution) {
             found.extend(other.intent.versions.get(&stack).map(|version| (Some(*version), None)));
         }
+        let finds_move = STACKS.into_iter().any(|other| self.before.are_partners(stack, other));
+        let published = self.checker.known(stack).published_queues.as_ref();
+        let has_arrived = |serial: &u64| {
+            finds_move
+                && published.is_some_and(|queues| queues.values().all(|known| known != serial))
+                && self.checker.former_owners.get(serial).is_some_and(|owners| owners.len() > 1)
+        };
+        let serials = before.ids.values().filter_map(|id| Some(self.before.resources.get(id)?.serial));
         Some(PastDeploy {
+            finds_move,
+            arrived: serials.filter(has_arrived).collect(),
             found,
             run: run.name().to_owned(),
             time,

@@ -52,6 +52,10 @@ impl Scene<'_> {
 
         let (undoings, _) = self.checker.deploys.undoings(intent);
         let [undoing] = undoings.as_slice() else { return Ok(()) };
+        let moving = deleted.iter().find(|serial| undoing.was_on_its_way(**serial));
+        ensure(moving.is_none(), as_before("a rollback deletes a queue that was only moving"), || {
+            format!("{moving:?}")
+        })?;
         for stack in intent.stacks.iter().copied() {
             for (path, serial) in undoing.published_queues(stack).into_iter().flatten() {
                 let detail = || format!("{stack}.{path} had the queue {serial}");
