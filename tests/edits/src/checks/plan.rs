@@ -79,10 +79,13 @@ impl Plan {
         let is_in_stage = |address: &str| {
             address.split_once('-').is_some_and(|(stage, _)| name.contains(&format!("<{stage}-")))
         };
-        // A role can have policies in its own properties.
-        let has_type = |row: &Value| {
-            row["type"] == id.r#type || id.r#type == "AWS::IAM::Policy" && row["type"] == "AWS::IAM::Role"
-        };
+        // A role can have policies in its own properties, and a deployment its stage.
+        let owners = [
+            ("AWS::IAM::Policy", "AWS::IAM::Role"),
+            ("AWS::ApiGateway::Stage", "AWS::ApiGateway::Deployment"),
+        ];
+        let has_type =
+            |row: &Value| row["type"] == id.r#type || owners.contains(&(&id.r#type, text(&row["type"])));
         rows.any(|(address, row)| has_type(row) && is_in_stage(address))
     }
 }
