@@ -49,6 +49,7 @@ module.exports = {
   "change-memory": swap("memory", 128, 512),
   "change-runtime": swap("runtime", "PYTHON_3_12", "PYTHON_3_13"),
   "new-worker-code": next("workerCode"),
+  "name-function": next("workerName"),
   "change-batch-size": swap("batch", 5, 10, (state) => !state.workerIdle),
   "remove-event-source": on("workerIdle"),
   "add-event-source": off("workerIdle"),
@@ -69,6 +70,7 @@ module.exports = {
   "add-cors": on("cors"),
   "remove-cors": off("cors"),
   "change-stage-variables": swap("variables", true, undefined),
+  "deploy-beta-stage": next("beta"),
   "change-stage-name": swap("stageName", "v1", "v2"),
 
   // Grants
