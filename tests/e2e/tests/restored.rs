@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, QUEUE, Stack, World, consumer, producer, setting, world};
+use cdkd_e2e::{
+    App, PARAMETER, QUEUE, Stack, World, consumer, producer, setting, world, world_of_cloud_control,
+};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -480,6 +482,7 @@ fn a_log_group_that_is_named_after_a_deleted_resource_does_not_block_a_rollback(
     let first = world.held("RestoredLogs");
     world.deploy(stack("RestoredLogs", &json!("none"), &json!({})));
     run(world.aws.api(), &["rollback", "RestoredLogs", "--yes"]).shows("deployed");
+    run(world.aws.api(), &["rollback", "RestoredLogs", "--yes"]).shows("unchanged");
     let second = world.held("RestoredLogs");
     let groups = world
         .aws
@@ -500,4 +503,29 @@ fn a_dependency_that_the_deploy_has_dropped_orders_its_rollback() {
     world.deploy(["DroppedWriter", "DroppedReader"].map(|name| stack(name, &json!("y"), &json!({}))));
     run(world.aws.api(), &["rollback", "Dropped*", "--yes"]).shows("deployed");
     assert_eq!(world.held("DroppedReader"), "shared");
+}
+
+#[test]
+fn the_retry_of_a_failed_move_is_not_undone_alone() {
+    let world = world_of_cloud_control();
+    let app = |first: Value, second: Value, text: &str| {
+        [
+            stack("RetriedFrom", &json!("x"), &first),
+            stack("RetriedTo", &json!(text), &second).after(&["RetriedFrom"]),
+        ]
+    };
+    world.deploy(app(json!({ "Q": queue() }), json!({}), "before the move"));
+    let url = mark(&world, "RetriedFrom", "Q");
+    let moved = || {
+        world.deploy_with(
+            app(json!({}), json!({ "Q": queue() }), "after the move"),
+            json!({ "moveResources": "auto" }),
+        )
+    };
+    world.fail(PARAMETER, "UPDATE", "after the move");
+    let before_failure = format!("{}~1", moved().name());
+    assert!(moved().says("deployed"));
+    run(world.aws.api(), &["rollback", "Retried*", "--yes"]).refuses(&before_failure);
+    run(world.aws.api(), &["rollback", "--to", &before_failure, "--yes"]).shows("deployed");
+    assert!(has_marker(&world, "RetriedFrom", "Q", &url));
 }

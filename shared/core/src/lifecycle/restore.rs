@@ -13,9 +13,9 @@ use crate::name::RecordKey;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
 use crate::plan::restoration::{Earlier, no_longer_fits};
-use crate::plan::{RequiredChange, Step, is_deleted};
+use crate::plan::{RequiredChange, Step};
 use crate::protocol::call::{End, attributes};
-use crate::resource_types::{holds_data, holds_data_of_app};
+use crate::resource_types::holds_data;
 use crate::state::ResourceState;
 
 impl Deploy<'_> {
@@ -31,8 +31,6 @@ impl Deploy<'_> {
             Some(left) => Some(Earlier::Retained(left)),
             None => self.restoration.and_then(|restoration| restoration.earlier(id, &record)),
         };
-        let is_retained = earlier
-            .is_some_and(|earlier| matches!(earlier, Earlier::Retained(_)) || !is_deleted(earlier.state()));
         let (found, mut changes) = match earlier {
             None => return Ok(None),
             Some(Earlier::Retained(left)) => (engine.find_retained(target, left).await?, Vec::new()),
@@ -55,7 +53,7 @@ impl Deploy<'_> {
             RequiredChange::Replace { .. } if undone_create.is_some() || !holds_data(target.type_name()) => {
                 return Ok(None);
             }
-            RequiredChange::Replace { because } if is_retained && !holds_data_of_app(target.type_name()) => {
+            RequiredChange::Replace { because } if earlier.is_some_and(Earlier::is_dispensable) => {
                 let because = because.join(", ");
                 engine.log.warn(
                     id,

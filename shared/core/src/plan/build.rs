@@ -12,7 +12,7 @@ use super::deletes::{deletes_in, deletion_policy};
 use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
-use super::restoration::{ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
+use super::restoration::{Earlier, ROLLBACK, Restoration, cancel_deletes, cannot_return, no_longer_fits};
 use super::snapshots::{Capture, Freshness};
 use super::validation::{
     check_length, check_missing_stack, check_names, check_parts, check_service_only, place,
@@ -357,6 +357,12 @@ impl Planner<'_> {
             Some(earlier) => (earlier.state(), Some(earlier.state())),
         };
         match (PropertyChange { before: state.properties(), ..change }).required() {
+            RequiredChange::Replace { .. }
+                if is_certain
+                    && restoration.earlier(id, self.record).is_some_and(Earlier::is_dispensable) =>
+            {
+                Ok(None)
+            }
             RequiredChange::Replace { because } if is_certain => refusal(no_longer_fits(state, &because)),
             RequiredChange::Replace { because }
                 if if_it_fits.is_some() && holds_data(state.resource_type()) =>

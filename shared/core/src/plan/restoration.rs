@@ -11,7 +11,7 @@ use super::{Operation, Phase, Step, companions};
 use crate::error::{Code, Error};
 use crate::input::options::is_default;
 use crate::provider::{Subject, choose};
-use crate::resource_types::{facts, holds_data, snapshot};
+use crate::resource_types::{facts, holds_data, holds_data_of_app, snapshot};
 use crate::revision::log::RollbackPoint;
 use crate::schema;
 use crate::state::tree::NESTED;
@@ -99,6 +99,12 @@ impl<'e> Earlier<'e> {
             return is_known_and_retained;
         }
         self.can_be_read() && (is_known_and_retained || !facts(self.state().resource_type()).is_attachment)
+    }
+
+    /// Whether the rollback may go on without the resource if that no longer fits: the app does not need its data, and it stays in AWS.
+    pub fn is_dispensable(self) -> bool {
+        !holds_data_of_app(self.state().resource_type())
+            && (matches!(self, Self::Retained(_)) || !super::is_deleted(self.state()))
     }
 
     /// Whether one read tells if the resource still exists, and what has changed in it.

@@ -13,7 +13,7 @@ use crate::name::{RecordKey, Region, StackName};
 use crate::plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
 use crate::plan::{Operation, replacement_policy};
 use crate::references::remains::Address;
-use crate::resource_types::{facts, holds_data};
+use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::{BEFORE, Log, RollbackPoint};
 use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
 use crate::state::tree::{NESTED, parts};
@@ -54,7 +54,7 @@ pub fn restorations(
             errors.extend(past.refusals_of_unknown_predecessors(&key.stack, &restoration));
             restorations.insert(key.clone(), restoration);
         }
-        errors.extend(past.refusals_of_arrivals());
+        errors.extend(past.refusals_of_arrivals(point, log));
     }
     Error::all(errors).map(|()| restorations)
 }
@@ -115,6 +115,10 @@ struct Past<'p> {
     left: Vec<(ResourceLocation, &'p Change)>,
     /// The identities of all resources that the stacks own.
     owned: BTreeSet<String>,
+}
+
+fn hint_of_earlier_move(run: &str) -> String {
+    format!("the move began in an earlier run; undo that too: `cdkdctl rollback --to {run}{BEFORE}`")
 }
 
 fn place(stack: &StackName, id: &str) -> ResourceLocation {
@@ -301,9 +305,7 @@ impl<'p> Past<'p> {
                     place(name, id)
                 );
                 let hint = match self.last_run_before(&to.stack, &restoration.point, log) {
-                    Some(run) => format!(
-                        "the move began in an earlier run; undo that too: `cdkdctl rollback --to {run}{BEFORE}`"
-                    ),
+                    Some(run) => hint_of_earlier_move(run),
                     None => format!("name both stacks: `cdkdctl rollback {name} {}`", to.stack),
                 };
                 errors.push(refusal(message).hint(hint));
@@ -319,12 +321,23 @@ impl<'p> Past<'p> {
         Some(&history.entries.last()?.run)
     }
 
-    /// Refuses to remove each resource that has come from a stack outside of the rollback.
-    fn refusals_of_arrivals(&self) -> Vec<Error> {
+    /// Returns the last run that has changed a stack and is not undone.
+    fn last_kept_run<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
+        let key = RecordKey::new(name.clone(), self.region.clone());
+        let history = log.histories.get(&key)?;
+        Some(&history.entries.iter().rev().nth(point.undone(&key, history).ok()?.len())?.run)
+    }
+
+    /// Refuses to remove each resource that has come from a stack which does not take it back. Either that stack is outside of the
+    /// rollback, or it had already given the resource up, while the new one had not published it yet.
+    fn refusals_of_arrivals(&self, point: &RollbackPoint, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (now, state, way) in
-            self.current().filter(|(.., way)| !self.stacks.contains_key(&way.first.stack))
-        {
+        for (now, state, way) in self.current().filter(|(now, _, way)| way.first.stack != now.stack) {
+            let source = self.stacks.get(&way.first.stack);
+            let is_disposable = way.last_step.is_some() || snapshot(state.resource_type()).is_some();
+            if source.is_some_and(|source| is_disposable || source.listed().is_none()) {
+                continue;
+            }
             let has_place =
                 |stack: &&Returning| stack.earlier_type(&now.logical_id) == Some(state.resource_type());
             let is_listed = |stack: &Returning| {
@@ -337,7 +350,17 @@ impl<'p> Past<'p> {
                     .stacks
                     .get(&now.stack)
                     .is_some_and(|stack| stack.listed().is_none() && has_place(stack));
-            if !stays {
+            if stays {
+                continue;
+            }
+            if source.is_some() {
+                let message = format!(
+                    "`{now}` was on its way from `{}` then, so neither stack would keep it",
+                    way.first
+                );
+                let run = self.last_kept_run(&way.first.stack, point, log).unwrap_or("RUN");
+                errors.push(refusal(message).hint(hint_of_earlier_move(run)));
+            } else {
                 let message = format!(
                     "`{now}` has come from `{}`, and that stack is not part of the rollback",
                     way.first
