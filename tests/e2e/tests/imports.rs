@@ -2,11 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{Handler, Stack, success, world};
+use cdkd_e2e::{Handler, PARAMETER, QUEUE, Stack, success, world, world_of_cloud_control};
 use cdkd_test_support::Json;
 use serde_json::json;
 
 use crate::lifecycle::resources::table;
+use crate::neighbours::last_after;
 
 #[test]
 fn an_imported_table_gets_the_stream_that_it_lacks() {
@@ -16,9 +17,12 @@ fn an_imported_table_gets_the_stream_that_it_lacks() {
     orders["Properties"]["TableName"] = json!("without-a-stream");
     api.json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
     orders["Properties"]["StreamSpecification"] = json!({ "StreamViewType": "KEYS_ONLY" });
+    let import = json!({ "adopt": { "Streamless": { "Orders": "without-a-stream" } } });
+    world
+        .deploy_with(Stack::with("Streamless", &json!({ "Orders": table("another-key") })), import.clone())
+        .refused("CannotAdopt");
     let app = || Stack::with("Streamless", &json!({ "Orders": orders }));
-    let imported =
-        world.deploy_with(app(), json!({ "adopt": { "Streamless": { "Orders": "without-a-stream" } } }));
+    let imported = world.deploy_with(app(), import);
     assert!(imported.says("StreamSpecification"), "{}", imported.outcome);
     world.deploy(app());
     assert_eq!(api.table("without-a-stream").unwrap().unwrap()["StreamSpecification"]["StreamEnabled"], true);
@@ -44,4 +48,26 @@ fn p35_an_imported_log_group_outlives_its_log_retention() {
         "deployed"
     );
     assert_eq!(handler.take(), ["Create"]);
+}
+
+#[test]
+fn a_failed_deploy_gives_an_imported_queue_its_own_timeout_back() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let request = json!({ "QueueName": "patient", "Attributes": { "VisibilityTimeout": "77" } });
+    let url = api.json(Json::Sqs, "CreateQueue", &request).unwrap()["QueueUrl"].take();
+    let app = |text: &str| {
+        let queue = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": 5 } });
+        Stack::with("Patient", &json!({ "Q": queue, "P": last_after("Q", text) }))
+    };
+    let timeout = || api.queue(url.as_str().unwrap()).unwrap().unwrap()["VisibilityTimeout"].clone();
+    assert_eq!(
+        world.deploy_with(app("imported"), json!({ "adopt": { "Patient": { "Q": url } } })).word(),
+        "deployed"
+    );
+    world.fail(PARAMETER, "UPDATE", "impatient");
+    assert!(world.try_deploy(app("impatient")).says("rolledBack"));
+    assert_eq!(timeout(), "77");
+    world.deploy(app("imported"));
+    assert_eq!(timeout(), "5");
 }

@@ -11,9 +11,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::nested::nested;
-use crate::restored::retained;
+use crate::restored::{queue, retained};
 
-fn last_after(id: &str, text: &str) -> Value {
+pub fn last_after(id: &str, text: &str) -> Value {
     let mut last = setting(&json!(text));
     last["DependsOn"] = json!(id);
     last
@@ -170,4 +170,41 @@ fn a_policy_in_a_retained_nested_stack_is_written_again_after_its_role_was_undon
         .api()
         .query(Query::Iam, "GetRolePolicy", &[("RoleName", "undone"), ("PolicyName", "reads")])
         .unwrap();
+}
+
+#[test]
+fn what_a_rollback_has_retained_may_be_deleted_before_the_retry() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let app = || {
+        Stack::with(
+            "Tidied",
+            &json!({ "Q": retained(queue()), "P": last_after("Q", "after the tidied queue") }),
+        )
+    };
+    world.fail(PARAMETER, "CREATE", "after the tidied queue");
+    world.try_deploy(app()).refused("ProvisioningFailed");
+    api.json(Json::Sqs, "DeleteQueue", &json!({ "QueueUrl": world.physical_id("Tidied", "Q") })).unwrap();
+    world.deploy(app());
+    assert!(api.queue(&world.physical_id("Tidied", "Q")).unwrap().is_some());
+}
+
+#[test]
+fn p35_neither_a_rollback_nor_a_rename_of_a_log_retention_deletes_the_logs() {
+    let world = world_of_cloud_control();
+    let handler =
+        Handler::new(&world, "renamed-retention", |event| Some(success(event, "/kept", &json!({}))));
+    let app = |id: &str| {
+        let properties =
+            json!({ "ServiceToken": handler.token, "LogGroupName": "/kept", "RemovalPolicy": "destroy" });
+        let retention = json!({ "Type": "Custom::LogRetention", "Properties": properties });
+        Stack::with("KeptLogs", &json!({ id: retention, "P": last_after(id, "after the retention") }))
+    };
+    world.fail(PARAMETER, "CREATE", "after the retention");
+    world.try_deploy(app("Old")).refused("ProvisioningFailed");
+    world.deploy(app("Old"));
+    world.deploy(app("New"));
+    assert_eq!(handler.take(), ["Create"; 3]);
+    world.destroy("KeptLogs");
+    assert_eq!(handler.take(), ["Delete /kept"]);
 }

@@ -9,12 +9,13 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::plan::identity::physical_resources;
 use crate::plan::live::compare::deployed;
-use crate::plan::live::imported::unconfirmed_properties;
+use crate::plan::live::imported::{unconfirmed_properties, with_found_values};
 use crate::plan::{Step, check_id_of_policy};
 use crate::protocol::call::attributes;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
 use crate::references::remains::Address;
+use crate::resource_types::facts;
 use crate::run::documents::adoption::{ProbedAttributes, warning_of_missing, warning_of_unknown};
 use crate::run::steps::apply::Work;
 use crate::schema;
@@ -68,7 +69,7 @@ impl Engine<'_> {
                 Some(model) => {
                     state.set_attributes(attributes(&target.schema, &model));
                     if adoption.is_none() {
-                        self.note_differences(target, &mut state, &model);
+                        self.note_differences(target, &mut state, &model)?;
                     }
                 }
                 // Other resources refer to it, so it is on record until the next deploy has looked for it again.
@@ -86,19 +87,36 @@ impl Engine<'_> {
     }
 
     /// Leaves to the next deploy what an imported resource lacks of the template, and says so.
-    fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) {
+    fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
         let id = target.logical_id;
-        let names = Vec::from_iter(unconfirmed_properties(&target.schema, &deployed(state), model));
-        if !names.is_empty() {
-            state.add_changed_by_hand(names.iter().map(String::as_str));
-            self.log.warn(
-                id,
-                format!(
-                    "`{id}` was imported as it is; deploy again to give it the app's {}",
-                    names.join(", ")
-                ),
+        let wanted = deployed(state);
+        let names = Vec::from_iter(unconfirmed_properties(&target.schema, &wanted, model));
+        if names.is_empty() {
+            return Ok(());
+        }
+        let fixed = facts(target.type_name()).replaced_because.and_then(|because| because(model, &wanted));
+        if let Some(fixed) = fixed.filter(|fixed| names.iter().any(|name| name == fixed)) {
+            let message = format!(
+                "`{}` has another {fixed} than `{id}`, so the next deploy would replace it",
+                state.physical_id()
+            );
+            return Err(
+                Error::new(Code::CannotAdopt, message).hint("describe the resource in the app as it is")
             );
         }
+        // A required property that AWS does not return, such as code, cannot be set back.
+        let known: Vec<&String> = names
+            .iter()
+            .filter(|name| model.get(name).is_some() || !target.schema.required.contains(name))
+            .collect();
+        state.set_marked(&with_found_values(&target.body, model, &known), &target.placeholders);
+        state.add_changed_by_hand(names.iter().map(String::as_str));
+        let warning = format!(
+            "an import leaves `{id}` as it is; the next deploy sets its {}, which `cdkdctl rollback` does not undo",
+            names.join(", ")
+        );
+        self.log.warn(id, warning);
+        Ok(())
     }
 
     /// Claims the policies that exist in the places of an expanded resource, and lets the next deploy write them.

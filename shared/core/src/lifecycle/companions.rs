@@ -42,11 +42,15 @@ impl Engine<'_> {
         self.to_delete.replace(created);
     }
 
+    /// Whether this invocation is going to delete a resource.
+    pub(super) fn is_doomed(&self, resource: &RecordedResource) -> bool {
+        self.to_delete.borrow().iter().any(|doomed| doomed.is(resource))
+    }
+
     /// Whether this stack or another one has a resource on record, and is not about to delete it.
     async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
-        let stays = |user: &RecordedResource| self.to_delete.borrow().iter().all(|doomed| !doomed.is(user));
         for physical in self.physical_resources(&resource.logical_id, &resource.state) {
-            if self.other_users(&physical.identity, resource).iter().any(stays)
+            if self.other_users(&physical.identity, resource).iter().any(|user| !self.is_doomed(user))
                 || self.other_owner(&physical.identity, Reach::Estate).await?.is_some()
             {
                 return Ok(true);
@@ -56,9 +60,17 @@ impl Engine<'_> {
     }
 
     /// Whether the handler of a resource state would empty a resource that is not about to be deleted.
-    pub(super) async fn would_empty_what_stays(&self, state: &ResourceState) -> Result<bool> {
+    pub(super) async fn would_empty_what_stays(&self, companion: &RecordedResource) -> Result<bool> {
+        let state = &companion.state;
         if let Some(target) = deleted_target(state) {
-            return self.is_kept_by_a_stack(&RecordedResource::live("", &target)).await;
+            let has_successor = self.record().resources().any(|(id, other)| {
+                let other = RecordedResource::live(id, other);
+                works_on(&other.state, &target) && !other.is(companion) && !self.is_doomed(&other)
+            });
+            // After a failed create, nobody knows whether the resource has existed before.
+            return Ok(companion.remnant().is_some()
+                || has_successor
+                || self.is_kept_by_a_stack(&RecordedResource::live("", &target)).await?);
         }
         if on_delete(state) != OnDelete::EmptiesForDelete {
             return Ok(false);

@@ -200,7 +200,7 @@ impl Engine<'_> {
             }
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
-        if Box::pin(self.would_empty_what_stays(state)).await? {
+        if Box::pin(self.would_empty_what_stays(recorded)).await? {
             return Ok(self.change(request.then).await?.did(Work::Note));
         }
         Box::pin(self.check_former_stack(recorded)).await?;

@@ -12,6 +12,7 @@ use crate::plan::identity::Described;
 use crate::plan::live::compare::compare;
 use crate::plan::ownership::{Ownership, Remnant};
 use crate::plan::provenance::fingerprint;
+use crate::plan::restoration::Earlier;
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, Outcome};
 use crate::protocol::rollback::pending;
@@ -21,8 +22,8 @@ use crate::references::remains::Address;
 use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::services::{self, Operation};
-use crate::state::tree::NESTED;
-use crate::state::{Change, Record, ResourceState};
+use crate::state::tree::{NESTED, ancestors};
+use crate::state::{Change, DeletionPolicy, Origin, Record, ResourceState};
 use crate::value::Node;
 
 /// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
@@ -36,7 +37,28 @@ fn unsure(record: &Record) -> BTreeSet<String> {
             || !is_pending
                 && (state.stabilizing().is_some() || state.is_unfinished() && state.resource_type() != NESTED)
     };
-    all_recorded(record).into_iter().filter(is_unsure).map(|recorded| recorded.logical_id).collect()
+    let ids = all_recorded(record).into_iter().filter(is_unsure).map(|recorded| recorded.logical_id);
+    ids.chain(left_by_failed_deploys(record)).collect()
+}
+
+/// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
+fn left_by_failed_deploys(record: &Record) -> BTreeSet<String> {
+    let published = record.deploy().unwrap_or_default().resources;
+    // A record of an earlier version of cdkd does not list them.
+    if published.is_empty() && record.was_deployed() {
+        return BTreeSet::new();
+    }
+    let is_retained = |id: &str| {
+        record.view(id).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
+    };
+    let is_left = |(id, state): &(&str, &ResourceState)| {
+        !published.contains_key(*id)
+            && matches!(state.origin(), Some(Origin::Create { .. }))
+            && state.arrival().is_none()
+            && (is_retained(id) || ancestors(id).any(is_retained))
+            && Earlier::Retained(state).can_be_read()
+    };
+    record.resources().filter(is_left).map(|(id, _)| id.to_owned()).collect()
 }
 
 impl Engine<'_> {
@@ -52,6 +74,7 @@ impl Engine<'_> {
         for intent in &calls {
             self.drop_if_taken(intent).await?;
         }
+        let left = left_by_failed_deploys(&self.record());
         let mut ids = unsure(&self.record());
         ids.extend(calls.iter().map(|intent| intent.logical_id.clone()));
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
@@ -63,11 +86,24 @@ impl Engine<'_> {
             let has_work = calls.iter().any(|intent| intent.logical_id == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
             if !has_work {
+                if left.contains(id) {
+                    self.forget_if_gone(id).await?;
+                }
                 return Ok(StepEnd::Unchanged);
             }
             Ok(self.discard_unfinished(id).await?.did(Work::Recover))
         });
         Ok(Worked::by(end.await?, 0))
+    }
+
+    /// Takes a resource off the record if AWS says that it does not exist. Otherwise the record stays as it is, and so does a saved plan.
+    async fn forget_if_gone(&self, id: &str) -> Result<()> {
+        let Some(state) = self.resource(id) else { return Ok(()) };
+        match self.read(&state, state.resource_type(), &self.identifier(&state)).await {
+            Ok(None) => self.change(RecordedResource::live(id, &state).leaves()).await.map(drop),
+            Err(error) if is_raised(&error) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Gives up a create that would overwrite what somebody else has made since the run of the create died.

@@ -47,7 +47,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let Some((type_name, identifier)) = served_stage(leaving) else { return Ok(End::Done) };
         let mut staying = self.rivals(leaving);
-        staying.retain(|rival| self.to_delete.borrow().iter().all(|doomed| !doomed.is(rival)));
+        staying.retain(|rival| !self.is_doomed(rival));
         let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
         let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
         let Some(heir) = candidates.max_by_key(|state| state.rank()) else { return Ok(End::Done) };

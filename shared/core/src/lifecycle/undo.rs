@@ -9,6 +9,8 @@ use super::stages::served_stage;
 use super::steps::StepEnd;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
+use crate::plan::companions::deleted_target;
+use crate::plan::live::imported::can_be_recorded;
 use crate::plan::ownership::Remnant;
 use crate::plan::{self, Operation, Plan, Step, dependents_to_undo};
 use crate::protocol::call::End;
@@ -212,12 +214,17 @@ impl Engine<'_> {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
-        if self.is_needed_for_remnant(plan, id) {
+        // The stage of an API must not go on serving the failed release.
+        if self.is_needed_for_remnant(plan, id) && served_stage(state).is_none() {
             return Ok(StepEnd::Unchanged);
         }
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
         let is_retained =
             state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(plan, id);
+        if deleted_target(state).is_some() {
+            // Its handler does not tell whether the resource that it would delete has existed before.
+            return self.dispose(&own, DeletionPolicy::Retain).await;
+        }
         if is_retained && served_stage(state).is_some() {
             // The next deploy cannot continue with it, because only a create takes the stage.
             return self.dispose(&own, DeletionPolicy::Retain).await;
@@ -435,6 +442,10 @@ impl Engine<'_> {
                 now.own().residue.get().filter(|kept| before.own().residue.get() != Some(kept))
             {
                 format!("keeps the values of {}, which no update can remove", serde_json::json!(kept))
+            } else if let Some(name) = overwritten_since_import(before, &now) {
+                format!(
+                    "keeps its new {name}, because cdkd has not stored the value with which it was imported"
+                )
             } else if changed_generator(before, &now).is_some() {
                 "keeps its new value; Secrets Manager has the earlier one as the version `AWSPREVIOUS`"
                     .to_owned()
@@ -461,6 +472,12 @@ fn users_of_response(before: &Record, id: &str) -> Vec<String> {
     let Some(response) = before.view(id).and_then(ResourceState::response) else { return Vec::new() };
     let users = before.resources().filter(|(_, state)| state.used_responses().contains(response));
     users.map(|(user, _)| user.to_owned()).collect()
+}
+
+/// Returns a property that an imported resource had with an unknown value, and that the run has set.
+fn overwritten_since_import<'s>(before: &'s ResourceState, now: &ResourceState) -> Option<&'s str> {
+    let is_unknown = |name: &&str| before.properties().get(name).is_some_and(|value| !can_be_recorded(value));
+    before.changed_by_hand().find(is_unknown).filter(|_| before.is_imported() && !now.may_deviate())
 }
 
 fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {

@@ -20,6 +20,8 @@ const CDK_HASH: usize = 32;
 /// The same for SAM, which writes one of [`SAM_KINDS`] before it.
 const SAM_HASH: usize = 10;
 const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
+/// It stands in the place of the digest if the snapshot shows what somebody else has made.
+const AS_IMPORTED: &str = "imported";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Freshness {
@@ -184,7 +186,17 @@ impl<'c> Capture<'c> {
                 || record
                     .pending_states()
                     .any(|(_, pending)| self.is_part(pending) && pending.destination().is_none()));
+        if self.has_fresh_import(record) {
+            return Some(AS_IMPORTED.to_owned());
+        }
         if has_leftovers { Some(WITH_LEFTOVERS.to_owned()) } else { self.digest(record) }
+    }
+
+    /// Whether a source was imported, and does not have the properties on record yet.
+    fn has_fresh_import(&self, record: &Record) -> bool {
+        self.sources(record)
+            .iter()
+            .any(|(_, state)| state.is_imported() && state.changed_by_hand().next().is_some())
     }
 
     /// Notes in a resource state that its snapshot shows the sources as they are now.

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::compare::{changed_properties, compare};
 use crate::resource_types::facts;
-use crate::schema::{PropertyPath, TypeSchema, does_harm_again};
+use crate::schema::{TypeSchema, does_harm_again};
+use crate::value::MASK;
 
 /// Returns the properties for which AWS does not show the `wanted` values. Drift detection overlooks what AWS leaves out, because
 /// a deploy has set it. Here nobody has. Write-only properties, such as passwords, stay as they are, except for code.
@@ -17,15 +18,35 @@ pub fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value
         let is_fixed =
             schema.create_only.iter().chain(&schema.conditional_create_only).any(|path| path.top() == name);
         let is_empty = [json!(false), json!(""), json!([]), json!({})].contains(value);
-        let is_missing = found.get(name).is_none()
-            && !is_empty
-            && !schema.is_write_only(&PropertyPath::new([name.as_str()]));
+        let has_secret = crate::json::strings(value).any(|text| text == MASK);
+        let is_readable =
+            schema.write_only.iter().all(|path| path.top() != name || path.first(wanted).is_none());
+        let is_unseen = is_readable && (has_secret || found.get(name).is_none() && !is_empty);
         let is_never_compared = facts(&schema.type_name).not_sent_again.contains(&name.as_str());
-        if (is_missing || is_never_compared) && !is_fixed && !does_harm_again(schema, name) {
+        if (is_unseen || is_never_compared) && !is_fixed && !does_harm_again(schema, name) {
             names.insert(name.clone());
         }
     }
     names
+}
+
+/// Whether a value that somebody else has set may go on record. A text may be a secret, and a list may have items that have to stay.
+pub fn can_be_recorded(value: &Value) -> bool {
+    value.is_number() || value.is_boolean()
+}
+
+/// Returns the `wanted` properties with the values that AWS has for those with these `names`, as far as they
+/// [can be recorded](can_be_recorded). A failed deploy returns to them.
+pub fn with_found_values(wanted: &Value, found: &Value, names: &[&String]) -> Value {
+    let mut properties = wanted.as_object().cloned().unwrap_or_default();
+    for name in names {
+        match found.get(name) {
+            None => drop(properties.shift_remove(*name)),
+            Some(value) if can_be_recorded(value) => drop(properties.insert((*name).clone(), value.clone())),
+            Some(_) => {}
+        }
+    }
+    properties.into()
 }
 
 #[cfg(test)]
@@ -38,6 +59,7 @@ mod tests {
         for (type_name, wanted, found, expected) in [
             ("AWS::DynamoDB::Table", stream.clone(), json!({}), vec!["StreamSpecification"]),
             ("AWS::DynamoDB::Table", stream.clone(), stream, vec![]),
+            ("AWS::SSM::Parameter", json!({ "Value": MASK }), json!({ "Value": "old" }), vec!["Value"]),
             (
                 "AWS::Lambda::Function",
                 json!({ "Code": { "ZipFile": "2" } }),

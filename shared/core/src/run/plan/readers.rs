@@ -11,6 +11,7 @@ use super::dependents::has_used;
 use super::{Action, Deployment, RunPlan, StackPlan, Surroundings};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
+use crate::plan::companions::deleted_target;
 use crate::plan::show::{self, ReaderEffect};
 use crate::plan::{Operation, Step};
 use crate::references::abridged;
@@ -208,6 +209,16 @@ impl RunPlan<'_> {
         }
         if !stack.may_delete() {
             return false;
+        }
+        // A handler must not delete what another stack is about to import.
+        let is_imported = |target: ResourceState| {
+            let mut steps = self.stacks.iter().flat_map(|other| &other.plan().applies);
+            steps.any(|step| {
+                step.operation == Operation::Adopt && step.identifier.as_deref() == Some(target.physical_id())
+            })
+        };
+        if stack.deleted_states().filter_map(deleted_target).any(is_imported) {
+            return true;
         }
         // Any stack of the run may have read its name from the former one.
         if stack.deletes_moved_resource() && self.stacks.len() > 1 {
