@@ -10,6 +10,7 @@ use cdkd_test_support::{Json, Query};
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::command::run;
 use crate::nested::nested;
 use crate::restored::{queue, retained};
 
@@ -36,8 +37,8 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
         Stack::with("Served", &resources)
     };
     world.deploy(app("First", "/old"));
+    let path = format!("/restapis/{}/stages/prod", world.physical_id("Served", "Api"));
     let served = || {
-        let path = format!("/restapis/{}/stages/prod", world.physical_id("Served", "Api"));
         let stage = world.aws.api().rest_ok("apigateway", Method::GET, &path, &[], &[]).unwrap();
         serde_json::from_slice::<Value>(&stage.body).unwrap()["deploymentId"].as_str().unwrap().to_owned()
     };
@@ -50,13 +51,18 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
     }
 
     // The clean-up of a revert hands it over too.
-    world.fail(PARAMETER, "UPDATE", "serves /new");
-    world
-        .deploy_with(app("Second", "/new"), json!({ "options": { "rollback": false } }))
-        .refused("ProvisioningFailed");
-    assert_ne!(served(), first);
-    world.deploy(app("First", "/old"));
-    assert_eq!(served(), first);
+    let fail_without_rollback = |id: &str, path: &str| {
+        world.fail(PARAMETER, "UPDATE", &format!("serves {path}"));
+        world
+            .deploy_with(app(id, path), json!({ "options": { "rollback": false } }))
+            .refused("ProvisioningFailed");
+    };
+    for id in ["Second", "Retained"] {
+        fail_without_rollback(id, "/new");
+        assert_ne!(served(), first);
+        world.deploy(app("First", "/old"));
+        assert_eq!(served(), first);
+    }
 
     // A deployment that a rollback has retained no longer has the stage.
     world.fail(PARAMETER, "UPDATE", "serves /new");
@@ -64,6 +70,12 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
     assert_eq!(served(), first);
     world.deploy(app("Retained", "/new"));
     assert_ne!(served(), first);
+
+    // A stack that is only forgotten keeps the deployment that it serves.
+    fail_without_rollback("Third", "/third");
+    let last = served();
+    run(world.aws.api(), &["destroy", "Served", "--retain-all", "--yes"]).shows("kept in AWS");
+    assert_eq!(served(), last);
 }
 
 #[test]

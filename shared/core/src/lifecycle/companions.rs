@@ -14,7 +14,10 @@ use crate::template::DeletionPolicy;
 impl Engine<'_> {
     /// Notes the resources that a clean-up or a destroy deletes.
     pub(super) fn expect_deletes(&self, deletes: &[Step]) {
-        let steps = deletes.iter().filter(|step| step.operation == Operation::Delete);
+        self.expect_removals(deletes.iter().filter(|step| step.operation == Operation::Delete));
+    }
+
+    pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
         let recorded = |step: &Step| {
             Some(RecordedResource {
                 is_pending: step.id != step.logical_id,

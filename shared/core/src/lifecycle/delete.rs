@@ -127,8 +127,10 @@ impl Engine<'_> {
         policy: DeletionPolicy,
     ) -> Result<StepEnd> {
         let mut recorded = recorded.clone();
-        finish!(Box::pin(self.hand_stage_over(&recorded.logical_id, &recorded.state, None)).await?);
         let is_deleted = plan::is_deleting(policy, recorded.state.resource_type());
+        if is_deleted {
+            finish!(Box::pin(self.hand_stage_over(&recorded.logical_id, &recorded.state, None)).await?);
+        }
         if is_deleted
             && let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await?
         {

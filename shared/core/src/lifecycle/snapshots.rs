@@ -120,7 +120,11 @@ impl Engine<'_> {
         {
             return Ok(Worked::More { deletes: 0 });
         }
-        let worked = self.delete_all(deletes()?).await;
+        let steps = deletes()?;
+        if Box::pin(self.take_stages_from_retained(&steps)).await? == End::Later {
+            return Ok(Worked::More { deletes: 0 });
+        }
+        let worked = self.delete_all(steps).await;
         // If a delete fails, the others have still been made.
         let has_ended = worked
             .as_ref()

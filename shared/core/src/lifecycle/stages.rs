@@ -3,8 +3,9 @@
 
 use serde_json::json;
 
-use super::engine::{Engine, RecordedResource};
+use super::engine::{Engine, RecordedResource, finish};
 use crate::error::Result;
+use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
 use crate::resource_types::facts;
 use crate::schema;
@@ -36,6 +37,22 @@ impl Engine<'_> {
         if let Some(highest) = self.rivals(new).iter().map(|rival| rival.state.rank()).max() {
             new.set_rank(highest + 1);
         }
+    }
+
+    /// Takes the stages from the deployments that leave with a clean-up, and that their policy retains. A release or a destroy
+    /// leaves such stages alone.
+    pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
+        // None of these may get a stage.
+        self.expect_removals(deletes.iter());
+        for step in deletes.iter().filter(|step| step.operation == plan::Operation::Retain) {
+            if let Some(state) =
+                step.before.as_ref().filter(|state| served_stage(state).is_some() && !plan::is_deleted(state))
+            {
+                finish!(self.recover_calls(&step.logical_id, true).await?);
+                finish!(self.hand_stage_over(&step.logical_id, state, None).await?);
+            }
+        }
+        Ok(End::Done)
     }
 
     /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.

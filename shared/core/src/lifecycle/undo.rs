@@ -227,6 +227,7 @@ impl Engine<'_> {
         }
         if is_retained && served_stage(state).is_some() {
             // The next deploy cannot continue with it, because only a create takes the stage.
+            finish!(Box::pin(self.hand_stage_over(id, state, None)).await?);
             return self.dispose(&own, DeletionPolicy::Retain).await;
         }
         if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
