@@ -353,6 +353,21 @@ def _secret_field(secret_id: str, field: str) -> str:
     return secret[field] if secret else secret_id
 
 
+def _keep_name_of_secret(handlers: dict[str, Any]) -> None:
+    """Lets an update keep the generated name of a secret. ministack makes it anew from the stack that asks.
+
+    Source: AWS CloudFormation Template Reference, "AWS::SecretsManager::Secret": only a change of ``Name`` replaces it.
+    """
+    original = handlers["update"]
+
+    def update(name: str, old: Properties, new: Properties, *rest: Any) -> Any:
+        if "Name" not in old and "Name" not in new:
+            old, new = {**old, "Name": name}, {**new, "Name": name}
+        return original(name, old, new, *rest)
+
+    handlers["update"] = update
+
+
 def _arn_of_profile(name: str) -> str:
     from ministack.services import iam
 
@@ -535,6 +550,7 @@ def install() -> None:
     _correct_references(handlers["AWS::IAM::InstanceProfile"], lambda arn, _: arn.rsplit("/", 1)[-1], _arn_of_profile)
     _correct_references(handlers["AWS::AppSync::GraphQLApi"], _arn_of_api, lambda arn: arn.rsplit("/", 1)[-1])
     _correct_references(handlers["AWS::AppSync::ApiKey"], _arn_of_api_key, lambda arn: arn.rsplit("/", 1)[-1])
+    _keep_name_of_secret(handlers["AWS::SecretsManager::Secret"])
     _correct_references(handlers["AWS::SecretsManager::Secret"], lambda name, _: _secret_field(name, "ARN"),
                         lambda arn: _secret_field(arn, "Name"))
     _check_before_create(handlers["AWS::Scheduler::Schedule"], _check_schedule)
