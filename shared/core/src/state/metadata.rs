@@ -53,7 +53,7 @@ pub(crate) struct OwnMetadata {
     pub incomplete: Field<bool>,
     /// The resource may be gone, so the next run reads it first.
     pub doubtful: Field<bool>,
-    /// Of several resources that share an attachment, the one with the highest rank has written it last.
+    /// Of several resources that share an attachment or the stage of an API, the one with the highest rank has written it last.
     pub rank: Field<u64>,
     /// The properties that the next deploy sets again.
     pub changed_by_hand: List<String>,
@@ -64,6 +64,7 @@ pub(crate) struct OwnMetadata {
     pub remnant: Field<Remnant>,
     /// The digest of what a version or an API deployment has captured, or `withLeftovers` if the clean-up
     /// deletes some of that. It shows that a run has changed a source and has ended before the next snapshot.
+    /// It is `imported` if an imported source did not have the app's properties yet.
     pub source_digest: Field<String>,
     /// The digest of the code that a version of a function has captured. It is `unknown` in a version or an API deployment that cdkd
     /// has not made, whose `sourceDigest` only shows how cdkd has found its sources.
