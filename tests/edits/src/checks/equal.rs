@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::Result;
 use crate::account::{Account, Snapshot};
-use crate::inventory::Id;
+use crate::inventory::{Id, without_empty};
 
 /// The resources of an account, with addresses in the place of generated names.
 pub type Description = BTreeMap<Id, Value>;
@@ -18,7 +18,9 @@ pub fn describe(account: &Account, snapshot: &Snapshot) -> Description {
     let replace = |text: &str| replace_names(text).replace(&endpoint, "");
     let resources = snapshot.inventory.resources.iter();
     resources
-        .map(|(id, description)| (Id::new(&id.r#type, &replace(&id.name)), normalized(description, &replace)))
+        .map(|(id, description)| {
+            (Id::new(&id.r#type, &replace(&id.name)), without_empty(normalized(description, &replace)))
+        })
         .collect()
 }
 

@@ -147,7 +147,7 @@ fn json_of(xml: &Xml) -> Value {
 }
 
 /// Removes empty members. A setting that was removed is often empty, and absent if it was never set.
-fn without_empty(value: Value) -> Value {
+pub fn without_empty(value: Value) -> Value {
     let is_empty = |value: &Value| [json!(null), json!(""), json!([]), json!({})].contains(value);
     match value {
         Value::Object(members) => members
