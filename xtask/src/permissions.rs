@@ -38,7 +38,8 @@ pub fn run(Arguments { corpus, edits, seed }: &Arguments) -> Result<(), String> 
     let folder = workspace::target().join("permissions");
     let _earlier = fs::remove_dir_all(&folder);
     synthesize("cases/cases.js", &folder.join("cases"), None)?;
-    let drawn = json!({ "drawn": { "seed": seed, "edits": edits } });
+    // These plans are made without an account, so nothing could expand the template of SAM.
+    let drawn = json!({ "drawn": { "seed": seed, "edits": edits, "without": ["add-sam-function"] } });
     synthesize("changing/synthesize.js", &folder.join("edits"), Some(&drawn))?;
     let mut cases = Vec::new();
     for (history, first) in [("cases/holders", 1), ("edits", 0)] {

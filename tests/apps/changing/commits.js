@@ -49,10 +49,11 @@ function listed(lists) {
 }
 
 /** Returns the first commit, and further ones with `count` edits. All kinds are drawn once before any is drawn again. */
-function drawn(seed, count) {
+function drawn(seed, count, without = []) {
+  const names = Object.keys(EDITS).filter((name) => !without.includes(name));
   let draws = 0;
   const below = (limit) => require("crypto").createHash("sha256").update(`${seed} ${draws++}`).digest().readUInt32BE() % limit;
-  const shuffled = () => Object.keys(EDITS).map((name) => [below(2 ** 30), name]).sort(([a], [b]) => a - b).map(([, name]) => name);
+  const shuffled = () => names.map((name) => [below(2 ** 30), name]).sort(([a], [b]) => a - b).map(([, name]) => name);
   const history = [firstCommit()];
   let deck = shuffled();
   for (let left = count; left > 0; ) {

@@ -23,7 +23,7 @@ const firstState = (stage) => ({
   sessionsIn: "data", scratchIn: "data", workerIn: "web", settingIn: "nested", samIn: "web",
   code: 1, layer: 1, greeting: 1, workerCode: 1, page: 1, seed: 1, seedCode: 1, samCode: 1, setting: 1, sessionKey: 1, ordersKey: 1, welcome: 1,
   memory: 128, runtime: "PYTHON_3_12", visibility: 60, batch: 5, stageName: "v1", suffix: ".jpg",
-  routes: ["GET /orders"], routesMade: 0, workerName: 0, beta: 0, scratch: "emptied", reportsPolicy: true, announces: true, readsSecret: true,
+  routes: ["GET /orders"], routesMade: 0, beta: 0, scratch: "emptied", reportsPolicy: true, announces: true, readsSecret: true,
 });
 
 // An update fails if the table or the topic that the resource had is gone. So these have to outlive their readers' updates.
@@ -178,11 +178,11 @@ class Shop extends cdk.Stage {
     });
     const worker = new lambda.Function(this.stacks[state.workerIn], "Worker", {
       ...inline(`def handler(event, context): return ${state.workerCode}`),
-      functionName: state.workerName ? `worker-${this.stageName}-${state.workerName}` : undefined,
       environment: { REPORTS: this.stores.reports.bucketName },
     });
     this.stores.reports.grantWrite(worker);
     if (!state.workerIdle) worker.addEventSource(new cdk.aws_lambda_event_sources.SqsEventSource(this.jobs, { batchSize: state.batch }));
+    if (state.janitor) new lambda.Function(stack, "Janitor", inline("def handler(event, context): return 0"));
     if (state.nightly) {
       const targets = [new cdk.aws_events_targets.LambdaFunction(worker)];
       new events.Rule(stack, "Nightly", { schedule: events.Schedule.rate(Duration.days(1)), targets });

@@ -76,7 +76,7 @@ function mappingOf(before, after) {
 const placesOf = (state) => Object.entries(state).filter(([field, value]) => value && /(Id|In|Stack|Wrapped|weak)$/.test(field)).sort();
 
 const [folder, wanted] = [path.resolve(process.argv[2]), JSON.parse(process.argv[3])];
-const history = wanted.listed ? listed(wanted.listed) : drawn(wanted.drawn.seed, wanted.drawn.edits);
+const history = wanted.listed ? listed(wanted.listed) : drawn(wanted.drawn.seed, wanted.drawn.edits, wanted.drawn.without);
 const sources = path.join(folder, "sources");
 fs.mkdirSync(sources, { recursive: true });
 let earlier;

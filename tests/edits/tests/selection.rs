@@ -8,8 +8,8 @@ const COMMITS: &[&str] = &[
     "new-layer@Dev,add-method@Dev,revoke-secret@Dev,move-table@Dev,rename-bucket@Dev",
     "new-code,add-route,add-table-here-remove-it-there,remove-bucket@Dev",
     "rename-data-stack@Dev",
-    "share-policy@Dev,add-sam-function@Dev,add-linked-stacks@Dev,deploy-beta-stage@Dev",
-    "replace-read-table,remove-linked-stacks@Dev,name-function@Dev,deploy-beta-stage@Dev",
+    "share-policy@Dev,add-sam-function@Dev,add-linked-stacks@Dev,add-function@Dev,deploy-beta-stage@Dev",
+    "replace-read-table,remove-linked-stacks@Dev,remove-function@Dev,deploy-beta-stage@Dev",
     "go-back",
     "replace-read-table-alone@Dev",
     "new-code,rename-table@Dev,new-sam-code@Dev",
@@ -28,7 +28,9 @@ fn ordinary_edits_of_a_changing_app_go_live_and_lose_nothing() {
 
 #[test]
 fn the_changing_app_goes_to_cloudformation_and_back_between_two_commits() {
-    let history = History::synthesize(Wanted::listed(&["new-code,add-route,move-table@Dev"])).unwrap();
+    let history =
+        History::synthesize(Wanted::listed(&["new-code,add-route,move-table@Dev,describe-secret@Dev"]))
+            .unwrap();
     let report = play(&history, &[vec![Way::Adoption]], &|_| {}).remove(0);
     assert!(report.faults.is_empty(), "{}", report.faults.join("\n\n"));
     assert_eq!(report.deploys, 2);
