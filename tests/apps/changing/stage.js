@@ -162,8 +162,9 @@ class Shop extends cdk.Stage {
     }
     if (state.beta) {
       // This stage has no resource of its own. Each new deployment takes it.
-      const beta = new apigateway.CfnDeployment(stack, `Beta${state.beta}`, { restApiId: this.api.restApiId, stageName: "beta" });
-      beta.node.addDependency(...this.api.methods);
+      const beta = new apigateway.Deployment(stack, "Beta", { api: this.api, stageName: "beta" });
+      beta.addToLogicalId([state.beta, state.routes]);
+      beta.node.addDependency(...this.api.methods.map((method) => method.node.defaultChild));
     }
   }
 
