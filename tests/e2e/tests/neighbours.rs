@@ -71,6 +71,17 @@ fn a_rollback_gives_the_stage_back_to_the_earlier_deployment() {
     world.deploy(app("Retained", "/new"));
     assert_ne!(served(), first);
 
+    // Another stack takes the stage, and fails.
+    let before = served();
+    let properties = json!({ "RestApiId": world.physical_id("Served", "Api"), "StageName": "prod" });
+    let resources = json!({
+        "Rival": { "Type": "AWS::ApiGateway::Deployment", "Properties": properties },
+        "P": last_after("Rival", "serves a rival"),
+    });
+    world.fail(PARAMETER, "CREATE", "serves a rival");
+    assert!(world.try_deploy(Stack::with("Rival", &resources)).says("rolledBack"));
+    assert_eq!(served(), before);
+
     // A stack that is only forgotten keeps the deployment that it serves.
     fail_without_rollback("Third", "/third");
     let last = served();

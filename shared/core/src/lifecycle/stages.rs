@@ -4,13 +4,15 @@
 use serde_json::json;
 
 use super::engine::{Engine, RecordedResource, finish};
+use super::host::Reach;
 use crate::error::Result;
+use crate::name::RecordKey;
 use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
-use crate::state::ResourceState;
+use crate::state::{Record, ResourceState};
 
 /// Returns the type and the identifier of the stage that the create of a resource takes.
 pub(super) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
@@ -18,23 +20,19 @@ pub(super) fn served_stage(state: &ResourceState) -> Option<(&'static str, Strin
     Some((served.type_name, (served.identifier)(state.properties())?))
 }
 
-impl Engine<'_> {
-    /// Returns the other deployments of the stack that have the same stage.
-    fn rivals(&self, deployment: &ResourceState) -> Vec<RecordedResource> {
-        let Some(stage) = served_stage(deployment) else { return Vec::new() };
-        let is_rival = |(_, state): &(&str, &ResourceState)| {
-            !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
-        };
-        self.record()
-            .resources()
-            .filter(is_rival)
-            .map(|(id, state)| RecordedResource::live(id, state))
-            .collect()
-    }
+/// Returns the other deployments on a record that have the same stage.
+fn rivals(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> {
+    let Some(stage) = served_stage(deployment) else { return Vec::new() };
+    let is_rival = |(_, state): &(&str, &ResourceState)| {
+        !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
+    };
+    record.resources().filter(is_rival).map(|(id, state)| RecordedResource::live(id, state)).collect()
+}
 
+impl Engine<'_> {
     /// Notes that a new deployment is the last one that has taken its stage.
     pub(super) fn outrank_deployments(&self, new: &mut ResourceState) {
-        if let Some(highest) = self.rivals(new).iter().map(|rival| rival.state.rank()).max() {
+        if let Some(highest) = rivals(&self.record(), new).iter().map(|rival| rival.state.rank()).max() {
             new.set_rank(highest + 1);
         }
     }
@@ -55,6 +53,24 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
+    /// Returns a deployment of another stack that has the same stage and still exists. A stack that is renamed has one, for example.
+    async fn heir_elsewhere(&self, leaving: &ResourceState) -> Result<Option<ResourceState>> {
+        let mut found = Vec::new();
+        let mut visit = |key: &RecordKey, record: &Record| {
+            if key.region == self.key().region {
+                found.extend(rivals(record, leaving).into_iter().map(|rival| rival.state));
+            }
+        };
+        self.host.other_stacks(Reach::Estate, &mut visit).await?;
+        found.sort_by_key(ResourceState::rank);
+        for rival in found.into_iter().rev() {
+            if self.read(&rival, rival.resource_type(), &self.identifier(&rival)).await?.is_some() {
+                return Ok(Some(rival));
+            }
+        }
+        Ok(None)
+    }
+
     /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.
     pub(super) async fn hand_stage_over(
         &self,
@@ -63,11 +79,6 @@ impl Engine<'_> {
         returning: Option<&ResourceState>,
     ) -> Result<End> {
         let Some((type_name, identifier)) = served_stage(leaving) else { return Ok(End::Done) };
-        let mut staying = self.rivals(leaving);
-        staying.retain(|rival| !self.is_doomed(rival));
-        let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
-        let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
-        let Some(heir) = candidates.max_by_key(|state| state.rank()) else { return Ok(End::Done) };
         let deployment_id = |state: &ResourceState| {
             json!(schema::reference(state.resource_type(), &self.identifier(state), &state.model()))
         };
@@ -75,9 +86,18 @@ impl Engine<'_> {
         if stage.is_none_or(|stage| stage["DeploymentId"] != deployment_id(leaving)) {
             return Ok(End::Done);
         }
+        let mut staying = rivals(&self.record(), leaving);
+        staying.retain(|rival| !self.is_doomed(rival));
+        let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
+        let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
+        let heir = match candidates.max_by_key(|state| state.rank()) {
+            Some(heir) => Some(heir.clone()),
+            None => self.heir_elsewhere(leaving).await?,
+        };
+        let Some(heir) = heir else { return Ok(End::Done) };
         let request = Request {
             identifier: Some(identifier),
-            body: json!([{ "op": "add", "path": "/DeploymentId", "value": deployment_id(heir) }]),
+            body: json!([{ "op": "add", "path": "/DeploymentId", "value": deployment_id(&heir) }]),
             ..Request::new(Operation::Update, id, type_name, Vec::new())
         };
         self.call(request, None).await
