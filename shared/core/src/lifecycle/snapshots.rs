@@ -37,7 +37,9 @@ impl Deploy<'_> {
         let changes: Vec<_> = {
             let record = self.engine.record();
             let complete = |(id, state): (&str, &ResourceState)| {
-                if !snapshot(state.resource_type())?.sources.iter().any(is_changed) {
+                let sources = snapshot(state.resource_type())?.sources;
+                // A source that is only removed has no step here, but its snapshot has one.
+                if !sources.iter().any(is_changed) && !is_changed(&state.resource_type()) {
                     return None;
                 }
                 let completed = Capture::of(state, self.needs.get(id)?)?.completed(state, &record)?;

@@ -138,6 +138,15 @@ impl<'c> Capture<'c> {
         (!texts.is_empty()).then(|| Digest::of(texts.concat().as_bytes()).to_string())
     }
 
+    /// Returns the digest of what the snapshot of a resource state shows. If it does not say that, it is taken to show its sources as
+    /// they are on record, also those on which its template no longer makes it depend.
+    fn shown_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
+        state.own().source_digest.get().cloned().or_else(|| {
+            let needs = [self.needs, &state.dependencies()].concat();
+            Capture::of(state, &needs)?.digest(record)
+        })
+    }
+
     /// Returns the digest of the code that the subject has after some steps, if its type has code.
     fn code_digest(&self, record: &Record, steps: &[Step]) -> Option<String> {
         let property = self.facts.code?;
@@ -170,9 +179,10 @@ impl<'c> Capture<'c> {
             }
             Some(_) => return None,
         };
+        let shown = self.shown_digest(state, record);
         let mut state = state.clone();
         state.change_own(|own| {
-            own.source_digest.set(Some(current));
+            own.source_digest.set(shown);
             own.code_digest.set(Some(code));
         });
         Some(state)
@@ -239,8 +249,7 @@ impl<'c> Capture<'c> {
                 _ => return Some(Freshness::Outdated(step.id.clone())),
             }
         }
-        let has_changed =
-            state.own().source_digest.get().is_some_and(|known| Some(known) != self.digest(record).as_ref());
+        let has_changed = self.shown_digest(state, record) != self.digest(record);
         Some(if has_changed { Freshness::Outdated((*first).to_owned()) } else { freshness })
     }
 }

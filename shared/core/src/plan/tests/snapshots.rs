@@ -168,3 +168,29 @@ fn the_hashes_of_cdk_and_sam_are_told_from_dates_and_names() {
     }
     assert!(!has_hashed_id(OF_CDK, "AWS::SQS::Queue"));
 }
+
+#[test]
+fn p36_an_adopted_deployment_is_made_anew_without_a_removed_method() {
+    const API: &str = "AWS::ApiGateway::RestApi";
+    const METHOD: &str = "AWS::ApiGateway::Method";
+    const DEPLOYMENT: &str = "AWS::ApiGateway::Deployment";
+    let method = json!({"RestApiId": "a", "ResourceId": "r", "HttpMethod": "GET"});
+    let template = json!({"Resources": {
+        "Api": {"Type": API, "Properties": {"Name": "api"}},
+        "Get": {"Type": METHOD, "Properties": method},
+        "Live": {"Type": DEPLOYMENT, "Properties": {"RestApiId": {"Ref": "Api"}}, "DependsOn": ["Get"]},
+    }});
+    let mut state = resource_state(DEPLOYMENT, "d|a", json!({"RestApiId": "a"}), &json!({}));
+    state.set_dependencies(&["Api".to_owned(), "Get".to_owned()]);
+    let mut case = Case::new(template)
+        .on_record("Api", resource_state(API, "a", json!({"Name": "api"}), &json!({})))
+        .on_record("Get", resource_state(METHOD, "a|r|GET", method, &json!({})))
+        .on_record("Live", state.clone());
+    assert_eq!(outcome(&case, "Live"), "nothing");
+
+    case.template["Resources"].as_object_mut().unwrap().shift_remove("Get");
+    case.template["Resources"]["Live"]["DependsOn"] = json!([]);
+    assert_eq!(outcome(&case, "Live"), "replace");
+    let completed = Capture::of(&state, &[]).unwrap().completed(&state, &case.record).unwrap();
+    assert_eq!(outcome(&case.on_record("Live", completed), "Live"), "replace");
+}
