@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::account::{Account, Snapshot};
+use crate::account::{APP_NAME, Account, Snapshot};
 use crate::checks::data::{self, Markers};
 use crate::checks::equal::Description;
 use crate::checks::plan::Plan;
@@ -71,6 +71,16 @@ impl Team {
         }
         if let Some(earlier) = earlier.filter(|earlier| way == Way::Adoption && !goes_back(earlier, commit)) {
             faults.extend(self.release_and_adopt(earlier)?);
+            if !commit.alone.is_empty() && commit.hint.is_none() {
+                // Only a deploy gives a stack to an app, and this commit leaves some stacks out.
+                self.account.run(&[
+                    "deploy",
+                    &earlier.assembly.to_string_lossy(),
+                    "--app-name",
+                    APP_NAME,
+                    "--yes",
+                ])?;
+            }
         }
         let way = if matches!(way, Way::Alarm | Way::Adoption) { Way::Terminal } else { way };
         faults.extend(self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?);
