@@ -13,7 +13,7 @@ use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::repeat::{check_is_deployed, check_is_expected};
-use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::run::steps::begin::{Begun, note_deploy};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::stack_id::placeholder_stack_id;
@@ -50,7 +50,7 @@ pub(crate) async fn stack(
         revisions.read_ahead(stack.revision.as_ref()),
     )?;
     let source = revisions.source(stored.all());
-    let found = with_changes(&key, &stored, journal.changes);
+    let mut found = with_changes(&key, &stored, journal.changes);
     let revision = revisions.read_if_any(&source, fetched).await?;
     check_is_deployed(&key, &inputs.config, revision.as_ref())?;
     check_is_expected(&key, &inputs.config, found.root.as_ref())?;
@@ -64,6 +64,10 @@ pub(crate) async fn stack(
         // A dry run creates no id for a new stack, because the deploy would create another one.
         (None, None) => placeholder_stack_id(account, &key),
     };
+    if let Some(root) = found.root.as_mut().filter(|_| stored.all().all(|(path, _)| !path.is_empty())) {
+        // Only the journal has this stack. Without the note, it would count as deployed by another tool.
+        note_deploy(root, false, &stack_id);
+    }
     let new = Record::new(&key);
     if let Some(restoration) = &mut inputs.config.restoration {
         Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
