@@ -179,7 +179,10 @@ impl Rollback {
             return Box::pin(undo(engine, host, config, stack, error)).await;
         }
         let round = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
-        let plan = steps_of(&round)?.into_plan();
+        // Without a plan, nothing was created. The record has only the nested stacks that the failed step has noted.
+        let Some(plan) = round.plan.clone().map(PlanDocument::into_plan) else {
+            return Ok(Worked::Failed(error, UnfinishedState::Failed));
+        };
         Ok(match Box::pin(engine.roll_back(&plan, &options_of(session, config)?, error)).await? {
             Worked::Failed(error, UnfinishedState::RolledBack) => Worked::Failed(error, self.outcome),
             worked => worked,
