@@ -74,7 +74,7 @@ impl Uses {
             held.append(&mut exported);
         }
         let after_moves = readers_of_moved_resources(&records);
-        for (user, record) in records {
+        for &(user, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let sources =
                 imports.iter().filter_map(|import| source(&import.source_stack, &import.source_region));
@@ -98,6 +98,11 @@ impl Uses {
                 .filter_map(|dependency| source(&dependency.source_stack, &dependency.source_region));
             declared.extend(sources.map(|producer| (user, producer)));
         }
+        // An old stack that needs the new one still goes first, unless something there is built on what has moved.
+        returning.retain(|&(new, old)| {
+            let is_needed = weak.contains(&(old, new)) || declared.contains(&(old, new));
+            !is_needed || records.iter().any(|(at, record)| *at == new && builds_on_arrivals(record))
+        });
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
@@ -184,6 +189,13 @@ impl Uses {
         }
         ranks
     }
+}
+
+/// Whether one of a stack's own resources depends on one that is moving in.
+fn builds_on_arrivals(record: &Record) -> bool {
+    let arrivals: BTreeSet<&str> = record.arrivals().collect();
+    let mut own = record.resources().chain(record.pending_states()).filter(|(id, _)| !arrivals.contains(id));
+    own.any(|(_, state)| state.dependency_ids().any(|id| arrivals.contains(id)))
 }
 
 /// Returns the positions of the stacks that hold a resource, each with that of its owner. The value may have come through other
