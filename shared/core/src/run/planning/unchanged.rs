@@ -18,9 +18,9 @@ use crate::run::steps::finish::{Outcome, StackReport, StackSummary};
 use crate::run::steps::publish::Evaluation;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
-use crate::state::CURRENT_VERSION;
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{extract, key_of, stabilizing_resources};
+use crate::state::{CURRENT_VERSION, Provenance};
 
 /// The document `unchanged.json`: the summaries and reports of the stacks that skip their steps.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -74,8 +74,9 @@ impl Certainty {
         let holds = self.holds(stack, planned);
         let is_certain = holds && !waits(planned);
         if holds {
+            let rerouted = rerouted_exports(stack);
             for (path, part) in &planned.parts {
-                self.values.insert(key_of(stack.key(), path), part.certain.clone());
+                self.values.insert(key_of(stack.key(), path), &part.certain - &rerouted);
             }
         }
         self.has_changes |= !(is_certain && is_idle);
@@ -115,6 +116,17 @@ impl Certainty {
         };
         exports.chain(outputs).all(stays)
     }
+}
+
+/// Returns the exports that may have passed on an import which the stack gives up. Even with the same value, they then name other
+/// resources, which their importers have to note.
+fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
+    if !stack.has_left_over_imports() {
+        return BTreeSet::new();
+    }
+    let is_passed_on = |origin: &Provenance| origin.resources.values().any(|through| !through.is_empty());
+    let origins = stack.records().flat_map(|(_, record)| record.origins());
+    origins.filter(|(_, values)| values.iter().any(is_passed_on)).map(|(name, _)| name.clone()).collect()
 }
 
 /// Whether a plan lacks values that other stacks have yet to publish.
