@@ -224,6 +224,12 @@ impl Undoing<'_> {
         found.any(|(had, with)| *had == Some(version) && with.as_deref().is_none_or(|given| given == word))
     }
 
+    /// Returns the versions to which the stacks may go back.
+    pub fn versions(&self) -> impl Iterator<Item = usize> {
+        let deploys = self.undone.values().flat_map(|deploys| firsts(deploys));
+        deploys.flat_map(|deploy| &deploy.found).filter_map(|(version, _)| *version)
+    }
+
     /// Returns the serials of the queues that a stack had in the deploy, if they are certain.
     pub fn published_queues(&self, stack: StackName) -> Option<&BTreeMap<String, u64>> {
         let deploys = self.undone.get(&stack).filter(|all| all.iter().any(|deploy| deploy.is_certain))?;

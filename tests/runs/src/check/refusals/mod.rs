@@ -110,7 +110,7 @@ impl<'a> PlannedStacks<'a> {
             "PlanNotFound" => intent.input.get("planId").is_some() && intent.approved.is_none(),
             "AlarmTriggered" => intent.has_alarm,
             "CannotAdopt" if intent.adopted.values().any(|name| seen(name).expires) => true,
-            "CannotAdopt" | "DeployedByCloudFormation"
+            "CannotAdopt" | "DeployedByCloudFormation" | "ParameterNotFound"
                 if intent.is_rollback() && self.refuses_rollback(code) =>
             {
                 true
@@ -182,6 +182,7 @@ impl<'a> PlannedStacks<'a> {
                 };
                 queues.any(|id| is_guarded || may_be_moving && !self.is_wanted_back(&id))
                     || is_guarded && self.scene.changes.iter().any(is_recovered)
+                    || self.deletes_custom_resource_of_moved_queue()
             }
             "ApprovalRequired" if intent.command == Command::Adopt => {
                 intent.options.require_approval == Approval::AnyChange
@@ -545,6 +546,10 @@ impl<'a> PlannedStacks<'a> {
             let is_named = |export: &&str| {
                 let imports = |name: &StackName| match self.planned.get(name) {
                     Some(stack) => stack.imports().contains(export),
+                    // An earlier import stays only with resources, and not with a retired export that has passed it on.
+                    None if !before.stack(*name).retired.is_empty() => {
+                        checker.published(*name).is_some_and(|stack| stack.imports().contains(export))
+                    }
                     None => checker.known(*name).imports.contains_key(*export),
                 };
                 let names = |name: &StackName| {
@@ -598,7 +603,10 @@ impl<'a> PlannedStacks<'a> {
             let keeps = planned.is_some_and(|stack| !stack.resources.is_empty())
                 && seen.exports.keys().any(|export| retired.contains(export.as_str()));
             let refuses = intent.options.on_export_change == OnExportChange::Refuse;
-            let is_held = |id: &String| !checker.readers.contains(&before.resources[id].serial);
+            let is_held = |id: &String| {
+                !checker.readers.contains(&before.resources[id].serial)
+                    || keeps && self.going().any(|going| going == *id)
+            };
             let own = checker
                 .owned_by(*name)
                 .filter(is_held)
@@ -643,7 +651,12 @@ impl<'a> PlannedStacks<'a> {
     fn lacks_import(&self) -> bool {
         let before = self.scene.before;
         let intent = &self.run.intent;
-        self.imports().any(|(name, import)| {
+        let followers = self.planned.keys().filter(|name| self.follows_instead_of_leaving(**name));
+        let of_followers = followers.flat_map(|name| {
+            let imports = self.scene.checker.published(*name).map(Stack::imports).unwrap_or_default();
+            imports.into_iter().map(|import| (*name, import))
+        });
+        self.imports().chain(of_followers).any(|(name, import)| {
             let dropped = if self.exporter(import).is_none() { before.export(import) } else { None };
             let Some((from, _)) = dropped else {
                 // A deploy that fails between the writes of two records may lose an export that moves from one to the other.

@@ -2,6 +2,7 @@
 
 use super::PlannedStacks;
 use crate::app::{Kind, Resource, Slot, StackName};
+use crate::aws::cloud::{CUSTOM, named_by};
 use crate::aws::region_of;
 
 /// A resource of a template, with its place.
@@ -38,6 +39,20 @@ impl PlannedStacks<'_> {
                 || self.is_replaced_on_its_way(candidate)
         };
         asked.iter().any(is_impossible) || self.leaves_something_unlisted() || self.lists_unselected_stack()
+    }
+
+    /// Whether a custom resource is deleted whose queue moves. Its handler may empty that.
+    pub(super) fn deletes_custom_resource_of_moved_queue(&self) -> bool {
+        let before = self.scene.before;
+        let customs =
+            self.going().map(|id| &before.resources[&id]).filter(|resource| resource.type_name == CUSTOM);
+        let named: Vec<String> = customs.filter_map(|resource| named_by(resource.value())).collect();
+        self.candidates().iter().any(|candidate| {
+            let id = before.stack(candidate.from.stack).ids.get(&candidate.from.path());
+            candidate.from.resource.kind == Kind::Queue
+                && (self.run.intent.is_auto || self.is_listed(candidate))
+                && id.is_some_and(|id| named.contains(id))
+        })
     }
 
     /// Whether the mapping file names a stack that the app has, and that the run does not select.

@@ -53,9 +53,21 @@ impl PlannedStacks<'_> {
             "TerminationProtected" => {
                 any(&|undoing, stack| undoing.may_destroy(stack) && self.is_protected(stack))
             }
+            "ParameterNotFound" => undoings.iter().any(|undoing| self.has_lost_switch(undoing)),
             "UnsupportedStateVersion" => any(&|_, stack| self.scene.before.stack(stack).is_of_newer_tool),
             _ => false,
         }
+    }
+
+    /// Whether a stack goes back to a version that reads a switch which is gone, and which the rollback does not bring back.
+    fn has_lost_switch(&self, undoing: &Undoing<'_>) -> bool {
+        let stacks = || undoing.versions().map(|version| &self.scene.checker.versions[version]);
+        let returns = |mark: u8| {
+            let mut resources = stacks().flat_map(|stack| stack.resources.values());
+            resources.any(|resource| resource.kind == Kind::Switch && resource.mark == mark)
+        };
+        let mut switches = stacks().filter_map(|stack| stack.optional.as_ref()?.switch);
+        switches.any(|mark| self.scene.before.switch(mark).is_none() && !returns(mark))
     }
 
     /// Whether the name of a queue comes from a value that the rollback does not restore.
