@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::snapshots::deletes_for_certain;
 use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error, Result};
 use crate::json;
@@ -54,6 +55,15 @@ impl Users {
 }
 
 impl StackPlan {
+    /// Returns a retired export, with a resource that stays for it and names one of those that go.
+    fn retired_user_of(&self, removed: &RemovedResources) -> Option<(&String, &String)> {
+        let is_user = |id: &&String| {
+            self.plan().steps().all(|step| step.id != **id)
+                && self.record().view(id).is_some_and(|state| names_any(state.properties(), removed))
+        };
+        self.plan().retired.iter().find_map(|(export, ids)| Some((export, ids.iter().find(is_user)?)))
+    }
+
     /// Whether the plan deletes what an SSM parameter of the stack has named, or what an earlier deploy may have kept for others.
     pub(super) fn may_strand_dependents(&self) -> bool {
         let is_parameter = |step: &&Step| facts(&step.type_name).parameter_name.is_some();
@@ -81,6 +91,27 @@ impl RunPlan<'_> {
         let others =
             self.stacks.iter().filter(|other| other.key() != stack.key() && dependents.contains(other.key()));
         others.map(users_in).filter(|users| !users.ids.is_empty()).collect()
+    }
+
+    /// Refuses to delete what a resource names that another stack keeps for a retired export. No deploy gives that a new value.
+    pub(super) fn refusals_of_retired(&self) -> Vec<Error> {
+        let mut refusals = Vec::new();
+        for user in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
+            for owner in self.stacks.iter().filter(|stack| stack.key() != user.key()) {
+                let deletes = owner.plan().steps().filter(|step| deletes_for_certain(step));
+                let removed = RemovedResources::of_steps(deletes, owner.record());
+                let Some((export, id)) = user.retired_user_of(&removed) else { continue };
+                let message = format!(
+                    "{} cannot delete a resource that `{id}` of {} names, which stays for the retired export `{export}`",
+                    owner.key(),
+                    user.key()
+                );
+                let hint =
+                    "deploy the importers of that export without it first, or keep the resource until then";
+                refusals.push(Error::new(Code::StackHasActiveImportsError, message).hint(hint));
+            }
+        }
+        refusals
     }
 
     /// Names the stacks outside of the run that depend on one which [may strand them](StackPlan::may_strand_dependents).

@@ -145,6 +145,7 @@ impl Judge<'_> {
                 self.verdict.stacks.insert(id(stack.key()), prepared);
             }
         }
+        self.verdict.refuse(plan.refusals_of_retired());
         self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
         self.verdict.refuse(expiring::refusals(&stacks, &plan.moves.decided));

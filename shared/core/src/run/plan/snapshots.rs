@@ -56,7 +56,7 @@ pub(super) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) ->
     own.map(|snapshot| format!("{}; {}", snapshot.message(), snapshot.hint())).collect()
 }
 
-fn deletes_for_certain(step: &Step) -> bool {
+pub(super) fn deletes_for_certain(step: &Step) -> bool {
     step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
 }
 
