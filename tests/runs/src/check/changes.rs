@@ -164,7 +164,10 @@ impl Scene<'_> {
         let before = self.before.proxied(stack);
         let after = self.after.proxied(stack);
         // A fault may keep exports that nobody imports from coming back.
-        let has_all = self.has_faults || before.keys().all(|name| after.contains_key(name));
+        // A retired one does not come back either, since it must get no new importers.
+        let retired = &self.before.stack(stack).retired;
+        let has_all =
+            self.has_faults || before.keys().all(|name| after.contains_key(name) || retired.contains(*name));
         // The proxy stack of an adoption has only the exports in use at first.
         let had_proxy = !before.is_empty() || self.checker.known(stack).proxy_exports != Some(false);
         let exports = &self.before.stack(stack).exports;
