@@ -336,6 +336,8 @@ impl Scene<'_> {
             [run] if self.is_complete(name) || run.outcome(name) == "deletesPending" => {
                 asked(run).or(earlier)
             }
+            // A stack that is created again does not inherit the setting.
+            [one, other] if [one, other].iter().any(|run| run.outcome(name) == "destroyed") => None,
             runs if runs
                 .iter()
                 .any(|run| self.has_touched(run, name) && asked(run).is_some() && asked(run) != earlier) =>
