@@ -392,12 +392,14 @@ impl Checker {
                 let is_free = owners.is_empty() || is_unlisted && self.view.resources.contains_key(id);
                 if may_return && is_free && was_own {
                     owners.extend(&intent.stacks);
+                    // A follower takes back only what was its own.
+                    owners.extend(&self.former_owners[&resource.serial] & &members);
                 }
                 // A deploy also takes back what a failed one has created, and a later one has let go of.
                 if self.unpublished.contains(&resource.serial) && owners.is_empty() && was_own {
                     let has_it =
                         |stack: &&StackName| after.stack(**stack).ids.values().any(|listed| listed == id);
-                    owners.extend(intent.stacks.iter().filter(has_it));
+                    owners.extend(members.iter().filter(has_it));
                 }
                 if intent.is_rollback() && !owners.is_disjoint(&members) {
                     self.rolled_back.insert(resource.serial);
@@ -423,7 +425,15 @@ impl Checker {
                     && owners
                         .iter()
                         .any(|name| intent.stacks.contains(name) && !after.stack(*name).lists(id));
+                // Whoever keeps a logical id also keeps the replaced resources that wait for their deletes under it.
+                let is_kept_along = intent.stacks.iter().map(|name| self.view.stack(*name)).any(|seen| {
+                    seen.pending
+                        .get(id)
+                        .and_then(|path| seen.ids.get(path))
+                        .is_some_and(|live| intent.kept.contains(live))
+                });
                 if intent.kept.contains(id)
+                    || is_kept_along
                     || is_named
                     || run.has_left_remnant(id)
                     || is_retained

@@ -46,6 +46,8 @@ pub struct Seen {
     pub parameter: String,
     /// The physical ids by the paths of the resources.
     pub ids: BTreeMap<String, String>,
+    /// The paths of the resources that wait for their deletes, by their physical ids.
+    pub pending: BTreeMap<String, String>,
     /// The values of its exports, also of those that are being withdrawn.
     pub exports: BTreeMap<String, String>,
     /// The values of its outputs, by their names.
@@ -98,7 +100,11 @@ impl Seen {
         let stack_of = |place: &Value| text(place, "stack").chars().next();
         for row in record["pendingDeletes"].as_array().into_iter().flatten() {
             let to = &row["metadata"]["cdkd"]["departure"]["to"];
-            let Some(stack) = stack_of(to) else { continue };
+            let Some(stack) = stack_of(to) else {
+                self.pending
+                    .insert(text(row, "physicalId").to_owned(), format!("{path}{}", text(row, "logicalId")));
+                continue;
+            };
             self.partners.insert(stack);
             self.departures.push(Departure {
                 id: text(row, "physicalId").to_owned(),
