@@ -177,7 +177,16 @@ impl Player<'_> {
         match first.outcomes.iter().find(|(_, outcome)| is_unknown && *outcome == "failed") {
             Some((stack, _)) if self.checker.view.stack(*stack).has_journal => {
                 self.checker.discard_journal(self.account, *stack);
-                Box::pin(self.run(Intent { preview: None, ..first.intent }, None, &[])).await
+                let mut again = Intent { preview: None, ..first.intent.clone() };
+                if again.command == Command::Destroy {
+                    // Nothing may be left of a stack whose first deploy has died.
+                    again.stacks.retain(|name| self.checker.view.stack(*name).exists());
+                    again.input["stacks"] = json!(again.stacks);
+                    if again.stacks.is_empty() {
+                        return Ok((first, reason));
+                    }
+                }
+                Box::pin(self.run(again, None, &[])).await
             }
             _ => Ok((first, reason)),
         }
