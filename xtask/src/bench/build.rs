@@ -28,6 +28,8 @@ enum Case {
     Package,
     /// The tests of `shared/core` after a change of one line
     Change,
+    /// `cargo xtask test`
+    Test,
     /// `.ci/run`
     Ci,
 }
@@ -60,6 +62,7 @@ fn in_fresh_clone(case: Case, revision: &str) -> Result<[f64; 2], String> {
     let script = match case {
         Case::Demo => "cargo xtask demo",
         Case::Package => "cargo xtask package",
+        Case::Test => "cargo xtask test",
         Case::Ci => ".ci/run",
         Case::Change => {
             shell(&clone, &format!("{CORE_TESTS} --no-run"))?;
