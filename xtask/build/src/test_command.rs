@@ -104,17 +104,19 @@ pub fn run(options: &[OsString]) -> Result<(), String> {
 }
 
 /// Returns a command of cargo for the whole workspace. A smaller selection would build dependencies again, with other features.
+///
+/// The core is built only as a dependency. Its own tests give `similar` more features, so a command that selected them would
+/// compile the core and everything above it a second time.
 fn cargo(command: &str, optimized: bool) -> Command {
     let mut cargo = workspace::cargo();
-    cargo.args([command, "--workspace"]).args(optimized.then_some("--config=.cargo/suite.toml"));
+    cargo.args([command, "--workspace", "--exclude=cdkd-core"]);
+    cargo.args(optimized.then_some("--config=.cargo/suite.toml"));
     cargo
 }
 
 /// Builds the test programs, without that of the core.
 fn build_tests(optimized: bool, selection: &[String]) -> Result<Vec<Executable>, String> {
-    let built = workspace::executables(
-        cargo("test", optimized).args(["--no-run", "--exclude=cdkd-core"]).args(selection),
-    )?;
+    let built = workspace::executables(cargo("test", optimized).arg("--no-run").args(selection))?;
     Ok(built.into_iter().filter(|program| program.has_tests).collect())
 }
 
