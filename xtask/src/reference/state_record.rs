@@ -26,9 +26,11 @@ fn items() -> Vec<String> {
     source.split("\n\n").map(str::to_owned).collect()
 }
 
-fn declaration<'i>(items: &'i [String], pattern: &str) -> Option<Captures<'i>> {
-    let pattern = Regex::new(&format!("{HEAD}{pattern}")).unwrap();
-    items.iter().find_map(|item| pattern.captures(item))
+/// Finds the item that begins with the text `start`, which the pattern `rest` follows.
+fn declaration<'i>(items: &'i [String], start: &str, rest: &str) -> Option<Captures<'i>> {
+    let pattern = Regex::new(&format!("{HEAD}{start}{rest}")).unwrap();
+    // The pattern is slow without optimization, so it gets only the items that can match.
+    items.iter().filter(|item| item.contains(start)).find_map(|item| pattern.captures(item))
 }
 
 /// Describes the JSON of a Rust type, and adds the structs that it names to `sections`.
@@ -44,10 +46,10 @@ fn json_type(rust: &str, items: &[String], sections: &mut Vec<String>) -> String
         "bool" => "boolean".to_owned(),
         "u32" | "u64" | "i64" => "number".to_owned(),
         "String" | "Digest" | "RoleArn" | "StackName" => "string".to_owned(),
-        _ if declaration(items, &format!("enum {name} ")).is_some() => "string".to_owned(),
+        _ if declaration(items, &format!("enum {name}"), " ").is_some() => "string".to_owned(),
         _ => {
-            let newtype = || declaration(items, &format!(r"struct {name}\(pub (.*)\);"));
-            if let Some(alias) = declaration(items, &format!("type {name} = (.*);")).or_else(newtype) {
+            let newtype = || declaration(items, &format!("struct {name}"), r"\(pub (.*)\);");
+            if let Some(alias) = declaration(items, &format!("type {name}"), " = (.*);").or_else(newtype) {
                 return json_type(&alias[3], items, sections);
             }
             if !sections.iter().any(|section| section == name) {
@@ -78,7 +80,7 @@ fn the_generated_page_of_the_state_record_is_current() {
     let mut next = 0;
     while let Some(name) = sections.get(next).cloned() {
         next += 1;
-        let item = declaration(&items, &format!(r"struct {name} \{{\n((?s:.*))\}}"))
+        let item = declaration(&items, &format!("struct {name}"), r" \{\n((?s:.*))\}")
             .unwrap_or_else(|| panic!("`{name}` is no struct of the module `state`"));
         writeln!(page, "\n## {name}\n\n{}\n\n| field | type | holds |\n|---|---|---|", one_line(&item[1]))
             .unwrap();
