@@ -3,7 +3,7 @@
 //! Small services share the file of their area. What holds for all types of a service is a function in its file.
 //! The requests of the types that cdkd makes itself are in [`crate::services`].
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use serde_json::Value;
@@ -392,7 +392,7 @@ const ORDINARY: TypeFacts = TypeFacts {
 
 /// Returns the facts about a type. About most types there is nothing to say.
 pub fn facts(type_name: &str) -> &'static TypeFacts {
-    static ALL: LazyLock<BTreeMap<&str, &TypeFacts>> =
+    static ALL: LazyLock<HashMap<&str, &TypeFacts>> =
         LazyLock::new(|| all().map(|facts| (facts.name, facts)).collect());
     ALL.get(type_name).copied().unwrap_or(&ORDINARY)
 }

@@ -136,6 +136,9 @@ impl Identifiers {
 
     /// Returns the places of the identifiers in a text, with their constructs. Only whole words match, and the longest match wins.
     fn find(&self, text: &str) -> Vec<(Range<usize>, &str)> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
         // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
         let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
         let mut starts = vec![0];
