@@ -59,7 +59,7 @@ impl Recording {
         let drifted = fields["drifted"].as_array().into_iter().flatten().filter_map(Value::as_str);
         Ok(Self {
             name: format!("line {number}, {}", text("type")?),
-            schema: schema::lookup(text("type")?).unwrap_or_default(),
+            schema: schema::lookup(text("type")?).unwrap_or_default().into_owned(),
             physical_id: fields["physicalId"].as_str().unwrap_or_default().to_owned(),
             declared: object("declared")?,
             live: object("live")?,

@@ -1,5 +1,6 @@
 //! Lets CloudFormation change resources, each in a stack that has nothing else.
 
+use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -279,7 +280,7 @@ impl<'s> StackProvider<'s> {
     /// Returns the schema of a type. Only the registry of the account has those that the table lacks.
     async fn schema(&self, type_name: &str) -> ProviderResult<Option<TypeSchema>> {
         if schema::is_listed(type_name) || schema::is_custom(type_name) {
-            return Ok(schema::lookup(type_name));
+            return Ok(schema::lookup(type_name).map(Cow::into_owned));
         }
         let Session { invocation, key, .. } = self.context.session;
         match invocation.cloudformation.registered_type(&key.region, type_name).await {

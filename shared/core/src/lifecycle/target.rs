@@ -1,5 +1,7 @@
 //! The desired state of one resource.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
@@ -21,7 +23,7 @@ pub(super) struct Target<'a> {
     pub logical_id: &'a str,
     /// How resources of this type are made.
     pub by_type: ProviderKind,
-    pub schema: TypeSchema,
+    pub schema: Cow<'static, TypeSchema>,
     /// The desired properties in stored form, with the tags of the stack, but without the name and the tags that cdkd adds to
     /// a create.
     pub desired: Value,

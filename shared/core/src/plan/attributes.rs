@@ -144,7 +144,7 @@ impl Creation {
         let path = PropertyPath::new([name]);
         let may_differ = schema::is_custom(&self.type_name)
             || schema.primary_identifier.contains(&path)
-            || schema.name.is_some_and(|naming| naming.property == name)
+            || schema.name.as_ref().is_some_and(|naming| naming.property == name)
             || VOLATILE.iter().any(|word| name.contains(word));
         (!may_differ).then(|| Node::literal(value))
     }
@@ -176,14 +176,14 @@ fn changes_arn(step: &Step) -> bool {
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.
 fn is_identity(type_name: &str, attribute: &str) -> bool {
     let path = PropertyPath::new([attribute]);
-    let is_fixed = |schema: TypeSchema| {
+    let is_fixed = |schema: &TypeSchema| {
         let is_id = attribute.ends_with("Id") || DEFAULTS_OF_VPC.contains(&attribute);
         let is_named_so = schema.is_read_only(&path) && (is_id || attribute.ends_with("Arn"));
         is_named_so || schema.create_only.contains(&path) || schema.primary_identifier.contains(&path)
     };
     !is_table_stream(type_name, attribute)
         && !facts(type_name).versions.contains(&attribute)
-        && schema::lookup(type_name).is_some_and(is_fixed)
+        && schema::lookup(type_name).as_deref().is_some_and(is_fixed)
 }
 
 #[cfg(test)]

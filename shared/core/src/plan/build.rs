@@ -2,8 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::rc::Rc;
+use std::collections::{BTreeMap, HashSet};
 
 use indexmap::IndexMap;
 use serde_json::Value;
@@ -26,7 +25,7 @@ use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
 use crate::schedule::reachable;
-use crate::schema::{self, TypeSchema};
+use crate::schema;
 use crate::services;
 use crate::state::tree::{is_inside, parts};
 use crate::state::{Record, Remnant, ResourceState};
@@ -78,7 +77,6 @@ pub fn build_restoring(
         is_adoption,
         pins: Pins { tree, needs: &own, record },
         warnings: RefCell::default(),
-        schemas: RefCell::default(),
     };
     let key = &tree.stack("")?.key;
     let mut applies: Vec<Step> = Vec::new();
@@ -168,7 +166,6 @@ pub(super) struct Planner<'p> {
     pins: Pins<'p>,
     /// The warnings about resources that stay although they no longer fit.
     warnings: RefCell<Vec<String>>,
-    schemas: RefCell<HashMap<String, Rc<TypeSchema>>>,
 }
 
 /// What a step does, and why.
@@ -219,7 +216,7 @@ fn warning_about_kept_values(step: &Step) -> Option<String> {
         return None;
     }
     let before = step.before.as_ref()?;
-    let kept = super::kept_by_aws(&schema::lookup(&step.type_name)?, before.properties(), &step.desired);
+    let kept = super::kept_by_aws(&*schema::lookup(&step.type_name)?, before.properties(), &step.desired);
     (!kept.is_empty()).then(|| {
         format!(
             "AWS keeps what `{}` had in {}, because no update resets it; set the value that you want",
@@ -234,22 +231,12 @@ impl Planner<'_> {
         ValueSources { resources: self.planned_values, imports: self.imports }
     }
 
-    /// Looks up the schema of each type only once.
-    fn schema(&self, type_name: &str) -> Result<Rc<TypeSchema>> {
-        if let Some(known) = self.schemas.borrow().get(type_name) {
-            return Ok(Rc::clone(known));
-        }
-        let schema = Rc::new(schema_of(type_name)?);
-        self.schemas.borrow_mut().insert(type_name.to_owned(), Rc::clone(&schema));
-        Ok(schema)
-    }
-
     /// Plans the step of a resource, if it needs one. `own` are its dependencies, all in its own stack, and `earlier` are the steps
     /// that are planned so far.
     fn step(&self, id: &str, resource: &Resource, own: &[String], earlier: &[Step]) -> Result<Option<Step>> {
         let type_name = resource.type_name.as_str();
         let properties = &resource.properties;
-        let schema = &*self.schema(type_name)?;
+        let schema = &*schema_of(type_name)?;
         let same_type = self.record.view(id).filter(|state| state.resource_type() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: same_type });
         self.planned_values.met.set(None);
@@ -451,7 +438,7 @@ impl Planner<'_> {
         }
         // Types that cdkd creates through their services have no such limit.
         if provider.patches_live_model() && !services::knows(&resource.type_name) {
-            let schema = &*self.schema(&resource.type_name)?;
+            let schema = &*schema_of(&resource.type_name)?;
             let length = match (&state, operation) {
                 (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
                 (Some(state), Operation::Update) => {

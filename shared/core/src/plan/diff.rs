@@ -341,7 +341,7 @@ mod tests {
     use crate::state::ResourceState;
 
     fn schema(type_name: &str) -> TypeSchema {
-        lookup(type_name).unwrap()
+        lookup(type_name).unwrap().into_owned()
     }
 
     fn compare_property(schema: &TypeSchema, before: &Value, desired: &Value) -> RequiredChange {

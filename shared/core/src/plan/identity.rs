@@ -101,7 +101,7 @@ pub struct Described {
 
 impl Described {
     pub(crate) fn of(type_name: &str, properties: Value) -> Option<Self> {
-        let identifier = schema::identifier(&schema::lookup(type_name)?, &properties);
+        let identifier = schema::identifier(&*schema::lookup(type_name)?, &properties);
         let identity = ResourceIdentity::of(type_name, identifier.as_deref(), &properties)?;
         Some(Self { identity, type_name: type_name.to_owned(), identifier, properties })
     }

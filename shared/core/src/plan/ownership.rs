@@ -79,11 +79,11 @@ fn echoes(text: &str, properties: &Value) -> bool {
 
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
 pub fn has_generated_id(state: &ResourceState) -> bool {
-    let is_random = |schema: TypeSchema| {
-        schema.provisionable() && is_generated(&schema, state.physical_id(), state.properties())
+    let is_random = |schema: &TypeSchema| {
+        schema.provisionable() && is_generated(schema, state.physical_id(), state.properties())
     };
     state.generated_name().is_some_and(|name| state.physical_id().contains(&name))
-        || schema::lookup(state.resource_type()).is_some_and(is_random)
+        || schema::lookup(state.resource_type()).as_deref().is_some_and(is_random)
 }
 
 /// Whether a create gives resources of a type their [marks](plan::mark).

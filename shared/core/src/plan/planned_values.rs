@@ -207,7 +207,7 @@ pub fn has_to_be_read(type_name: &str) -> bool {
 /// and another version of an application other outputs.
 fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -> bool) -> bool {
     let top = attribute.split('.').next().unwrap_or_default();
-    let is_returned = |schema: TypeSchema| {
+    let is_returned = |schema: &TypeSchema| {
         // A part of something that is there has to be in the schema, because it may be a mistake.
         let is_listed =
             |path: &PropertyPath| path.segments().join(".") == attribute || path.top() == top && lacks(top);
@@ -215,5 +215,5 @@ fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -
     };
     type_name == APPLICATION
         || schema::is_custom(type_name)
-        || schema::lookup(type_name).is_some_and(is_returned)
+        || schema::lookup(type_name).as_deref().is_some_and(is_returned)
 }

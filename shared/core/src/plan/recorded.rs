@@ -142,14 +142,14 @@ pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> 
 pub(super) fn can_be_read(state: &ResourceState, name: &str) -> bool {
     let top = name.split('.').next().unwrap_or_default();
     let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
-    let is_listed = |schema: schema::TypeSchema| {
-        let is_kept = names_of_attributes(&schema).any(|known| known == top);
+    let is_listed = |schema: &schema::TypeSchema| {
+        let is_kept = names_of_attributes(schema).any(|known| known == top);
         schema.provisionable()
             && (is_kept && may_be_missing || schema.more_attributes.iter().any(|known| known == top))
     };
     state.stack().is_none()
         && !state.is_unfinished()
-        && schema::lookup(state.resource_type()).is_some_and(is_listed)
+        && schema::lookup(state.resource_type()).as_deref().is_some_and(is_listed)
 }
 
 /// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.

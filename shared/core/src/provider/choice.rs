@@ -1,5 +1,7 @@
 //! The one place where a provider is chosen.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
 use super::single_resource_stack::is_needed;
@@ -132,9 +134,9 @@ impl ProviderCall<'_> {
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType` if no provider knows the type.
-pub fn schema_of(type_name: &str) -> Result<TypeSchema> {
+pub fn schema_of(type_name: &str) -> Result<Cow<'static, TypeSchema>> {
     if schema::is_expanded(type_name) || schema::is_custom(type_name) {
-        return Ok(TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() });
+        return Ok(Cow::Owned(TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() }));
     }
     schema::lookup(type_name).ok_or_else(|| unknown_type(type_name))
 }

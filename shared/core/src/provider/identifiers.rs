@@ -88,7 +88,8 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<String> {
         Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
             identifier(&parts, Some(state.properties()))
         }
-        Some(ToolId::Unrelated) => schema::identifier(&schema::lookup(type_name)?, &state.model()),
+        Some(ToolId::Unrelated) => schema::identifier(&*schema::lookup(type_name)?, &state.model()),
+        _ if parts.len() == 1 => None,
         _ => {
             let schema = schema::lookup(type_name)?;
             schema::is_compound_identifier(&schema, id, &state.model()).then(|| id.to_owned())

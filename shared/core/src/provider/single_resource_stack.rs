@@ -308,7 +308,7 @@ pub fn import_of(logical_id: &str, state: &ResourceState) -> Option<Value> {
 
 /// Returns the properties that identify a resource, with their values.
 pub fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
-    let schema = schema::lookup(state.resource_type()).filter(TypeSchema::provisionable)?;
+    let schema = schema::lookup(state.resource_type()).filter(|schema| schema.provisionable())?;
     let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
     let identifier: IndexMap<String, String> = names.zip(identifier.split('|').map(str::to_owned)).collect();

@@ -10,6 +10,7 @@
 //! that AWS generates ([`minted_secrets`]), and for which types Cloud Control serves only the parts
 //! ([`expand()`]).
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde_json::Value;
@@ -114,12 +115,12 @@ pub struct TypeSchema {
 /// there can be no such type.
 ///
 /// The first call decompresses the table, which takes some milliseconds.
-pub fn lookup(type_name: &str) -> Option<TypeSchema> {
+pub fn lookup(type_name: &str) -> Option<Cow<'static, TypeSchema>> {
     let Some(entry) = Entry::find(type_name) else {
         let unknown = || TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() };
-        return may_be_registered(type_name).then(unknown);
+        return may_be_registered(type_name).then(unknown).map(Cow::Owned);
     };
-    entry.schema().cloned()
+    entry.schema().map(Cow::Borrowed)
 }
 
 /// Whether the table has a type.

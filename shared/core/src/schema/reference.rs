@@ -117,7 +117,8 @@ pub fn identifier_after_update(type_name: &str, identifier: String, properties: 
     if changing.is_empty() {
         return identifier;
     }
-    let TypeSchema { primary_identifier: names, required, .. } = lookup(type_name).unwrap_or_default();
+    let schema = lookup(type_name).unwrap_or_default();
+    let TypeSchema { primary_identifier: names, required, .. } = &*schema;
     // A resource state that another tool has written may lack its properties.
     if required.iter().any(|name| properties.get(name).is_none()) {
         return identifier;
@@ -137,7 +138,8 @@ pub fn identifier_after_update(type_name: &str, identifier: String, properties: 
 /// Returns the value of a property in a compound identifier. Returns `None` if the identifier does not
 /// contain the property, or if a value contains a `|` itself, so that the parts cannot be separated.
 fn identifier_part(type_name: &str, identifier: &str, property: &str) -> Option<String> {
-    let names = lookup(type_name)?.primary_identifier;
+    let schema = lookup(type_name)?;
+    let names = &schema.primary_identifier;
     let parts: Vec<&str> = identifier.split('|').collect();
     let position = names.iter().position(|name| name.to_string() == property)?;
     (parts.len() == names.len()).then(|| parts.get(position).map(|part| (*part).to_owned()))?
@@ -317,7 +319,7 @@ mod tests {
 
     #[test]
     fn only_reviewed_types_have_an_identifier_that_an_update_changes() {
-        for schema in super::super::type_names().filter_map(lookup).filter(TypeSchema::mutable) {
+        for schema in super::super::type_names().filter_map(lookup).filter(|schema| schema.mutable()) {
             let is_fixed = |path: &&PropertyPath| schema.is_create_only(path) || schema.is_read_only(path);
             let mut changing: Vec<_> = schema
                 .primary_identifier

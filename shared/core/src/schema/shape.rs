@@ -481,7 +481,7 @@ mod tests {
 
     #[test]
     fn people_choose_the_names_of_variables_but_not_those_of_properties() {
-        let function = lookup("AWS::Lambda::Function").unwrap().shapes;
+        let function = lookup("AWS::Lambda::Function").unwrap().into_owned().shapes;
         let at = |path: &str| {
             let path: Vec<String> =
                 path.split('/').filter(|segment| !segment.is_empty()).map(str::to_owned).collect();

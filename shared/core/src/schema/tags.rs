@@ -129,7 +129,7 @@ mod tests {
             ("AWS::SNS::Subscription", None),
             ("AWS::S3::BucketPolicy", None),
         ] {
-            let tagging = lookup(type_name).unwrap_or_default().tagging;
+            let tagging = lookup(type_name).unwrap_or_default().into_owned().tagging;
             let got = tagging.as_ref().map(|tagging| (tagging.property.top(), tagging.shape));
             assert_eq!(got, want, "{type_name}");
         }

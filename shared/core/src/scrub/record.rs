@@ -3,6 +3,7 @@
 //! This works on the document and not on a [`Record`](crate::state::Record), because plaintexts may also be in fields
 //! that cdkd does not know, and everything else has to stay as it is.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
@@ -281,8 +282,9 @@ impl Work<'_> {
         let Some(fields) = value.as_object() else { return value.clone() };
         let mut state = fields.clone();
         let type_name = fields.get("resourceType").and_then(Value::as_str).unwrap_or_default();
-        let schema = schema::lookup(type_name)
-            .unwrap_or_else(|| TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() });
+        let schema = schema::lookup(type_name).unwrap_or_else(|| {
+            Cow::Owned(TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() })
+        });
         if let Some(id) = fields.get("physicalId").and_then(Value::as_str) {
             self.at("physicalId", |this| this.cleaner.name(id, Obstacle::Identifier));
         }

@@ -348,7 +348,7 @@ fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
     if task.operation == Operation::Delete {
         return None;
     }
-    let path = schema::find_misfit(&schema::lookup(task.type_name)?, task.desired)?;
+    let path = schema::find_misfit(&*schema::lookup(task.type_name)?, task.desired)?;
     if !is_only_way(task.type_name) {
         return Some(Next::ByCloudControl);
     }

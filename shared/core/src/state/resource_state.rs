@@ -371,7 +371,7 @@ impl ResourceState {
 
     /// Returns the name of a resource whose template gives none.
     pub fn generated_name(&self) -> Option<String> {
-        let property = schema::lookup(self.resource_type())?.name?.property;
+        let property = schema::lookup(self.resource_type())?.name.as_ref()?.property.clone();
         let is_given = !self.properties()[&property].is_null();
         if is_given { None } else { self.stored_attributes()?.get(&property).and_then(json::scalar) }
     }

@@ -1,5 +1,7 @@
 //! Finds all errors of a template that can be found before anything is deployed.
 
+use std::borrow::Cow;
+
 use indexmap::IndexMap;
 
 use super::analyzer::{Analyzer, Context, unknown_condition, unknown_name};
@@ -263,7 +265,7 @@ impl Resources for Undeployed<'_> {
 
 /// Returns the schema of a type if it lists all attributes of its resources. A custom resource gets them from its
 /// handler, and those of a nested stack are its outputs.
-fn schema_with_attributes(type_name: &str) -> Option<schema::TypeSchema> {
+fn schema_with_attributes(type_name: &str) -> Option<Cow<'static, schema::TypeSchema>> {
     let is_nested = [APPLICATION, NESTED].contains(&type_name);
     let others = is_nested || schema::is_custom(type_name) || schema::is_expanded(type_name);
     if others { None } else { schema::lookup(type_name) }

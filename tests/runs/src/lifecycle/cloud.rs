@@ -1,5 +1,6 @@
 //! The things that exist. The cloud knows who has made each of them, which cdkd cannot see.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -22,7 +23,7 @@ pub fn key(type_name: &str, identifier: &str) -> Key {
     (type_name.to_owned(), identifier.to_owned())
 }
 
-pub fn schema_of(type_name: &str) -> TypeSchema {
+pub fn schema_of(type_name: &str) -> Cow<'static, TypeSchema> {
     schema::lookup(type_name).unwrap_or_default()
 }
 

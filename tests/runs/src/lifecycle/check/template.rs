@@ -29,7 +29,9 @@ pub fn plain(properties: &Value) -> Value {
 
 pub fn is_as(type_name: &str, object: &Object, wanted: &Value) -> bool {
     let mut wanted = plain(wanted);
-    if let Some(naming) = schema_of(type_name).name.filter(|naming| wanted.get(&naming.property).is_none()) {
+    if let Some(naming) =
+        schema_of(type_name).name.as_ref().filter(|naming| wanted.get(&naming.property).is_none())
+    {
         wanted[&naming.property] = object.properties[&naming.property].clone();
     }
     plain(&object.properties) == wanted
