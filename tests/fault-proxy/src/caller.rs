@@ -3,8 +3,8 @@
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
+use rustix::fs::{Dir, readlinkat};
 use rustix::io::Errno;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
@@ -151,16 +151,16 @@ fn is_address(hex: &str, address: SocketAddr) -> bool {
 /// Returns the process that has opened the socket. If a child process has inherited the socket, this is the
 /// parent.
 fn owner(inode: u64, likely: &[u32]) -> Option<u32> {
-    let others = || {
-        let entries = fs::read_dir("/proc").ok().into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-    };
-    let mut pid = likely.iter().copied().find(|&pid| owns(pid, inode)).or_else(|| {
-        // New processes are searched first, because the older ones are probably in `likely`.
-        let mut others: Vec<u32> = others().collect();
-        others.sort_unstable_by(|a, b| b.cmp(a));
-        others.into_iter().find(|&pid| owns(pid, inode))
-    })?;
+    // An earlier caller is older than the socket, so it cannot have inherited it. That spares a search of its parent, the
+    // emulator, which has the other ends of all connections.
+    if let Some(&pid) = likely.iter().find(|&&pid| owns(pid, inode)) {
+        return Some(pid);
+    }
+    let entries = fs::read_dir("/proc").ok()?.flatten();
+    let mut others: Vec<u32> = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+    // New processes are searched first, because the older ones are probably in `likely`.
+    others.sort_unstable_by(|a, b| b.cmp(a));
+    let mut pid = others.into_iter().find(|&pid| !likely.contains(&pid) && owns(pid, inode))?;
     while let Some(parent) = parent(pid).filter(|&parent| owns(parent, inode)) {
         pid = parent;
     }
@@ -168,9 +168,14 @@ fn owner(inode: u64, likely: &[u32]) -> Option<u32> {
 }
 
 fn owns(pid: u32, inode: u64) -> bool {
-    let target = PathBuf::from(format!("socket:[{inode}]"));
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok().into_iter().flatten().flatten();
-    descriptors.filter_map(|entry| fs::read_link(entry.path()).ok()).any(|link| link == target)
+    let target = format!("socket:[{inode}]");
+    let Ok(folder) = fs::File::open(format!("/proc/{pid}/fd")) else { return false };
+    let Ok(descriptors) = Dir::read_from(&folder) else { return false };
+    // Links are read relative to the open folder, so that the kernel does not look up the process again for each.
+    descriptors
+        .map_while(Result::ok)
+        .filter_map(|entry| readlinkat(&folder, entry.file_name(), []).ok())
+        .any(|link| link.as_bytes() == target.as_bytes())
 }
 
 fn parent(pid: u32) -> Option<u32> {
