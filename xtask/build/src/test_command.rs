@@ -31,8 +31,9 @@ const TEST_THREADS: &str = "RUST_TEST_THREADS";
 const TESTS_PER_PROCESSOR: usize = 3;
 /// The test programs that need an optimized core.
 const SEARCHES: [&str; 4] = ["fuzz", "histories", "lifecycle", "search"];
-/// The niceness of tests that only compute. They give way to those that have time limits.
-const COMPUTING: u8 = 5;
+/// The niceness of tests that only compute. They give way to those that have time limits, and need less processor time
+/// when nothing interrupts them.
+const COMPUTING: u8 = 19;
 
 #[derive(Default)]
 struct Arguments {
