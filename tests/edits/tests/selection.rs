@@ -1,4 +1,4 @@
-//! A fixed selection of edits, deployed in three ways in turns. `cargo xtask explore edits` draws many more.
+//! A fixed selection of edits, deployed in all ways. `cargo xtask explore edits` draws many more.
 
 use cdkd_edits::{History, Wanted, Way, play};
 
@@ -14,24 +14,17 @@ const COMMITS: &[&str] = &[
     "replace-read-table-alone@Dev",
     "new-code,rename-table@Dev,new-sam-code@Dev",
     "go-back",
+    // Before this one, the app goes to CloudFormation and back.
+    "new-code,add-route,move-table@Dev,describe-secret@Dev",
 ];
 
 #[test]
 fn ordinary_edits_of_a_changing_app_go_live_and_lose_nothing() {
     let history = History::synthesize(Wanted::listed(COMMITS)).unwrap();
-    let ways = [Way::Pipeline, Way::Alarm, Way::Watch];
-    let report = play(&history, &[ways.to_vec()], &|_| {}).remove(0);
+    let in_turns = [Way::Pipeline, Way::Alarm, Way::Watch].into_iter().cycle();
+    let ways = in_turns.take(COMMITS.len()).chain([Way::Adoption]).collect();
+    let report = play(&history, &[ways], &|_| {}).remove(0);
     assert!(report.faults.is_empty(), "{}", report.faults.join("\n\n"));
     assert_eq!(report.deploys, COMMITS.len() + 1);
     assert!(report.refusals > 0, "the removal of a table is refused first");
-}
-
-#[test]
-fn the_changing_app_goes_to_cloudformation_and_back_between_two_commits() {
-    let history =
-        History::synthesize(Wanted::listed(&["new-code,add-route,move-table@Dev,describe-secret@Dev"]))
-            .unwrap();
-    let report = play(&history, &[vec![Way::Adoption]], &|_| {}).remove(0);
-    assert!(report.faults.is_empty(), "{}", report.faults.join("\n\n"));
-    assert_eq!(report.deploys, 2);
 }
