@@ -19,6 +19,9 @@ use cdkd_core::references::index::Index;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
+/// How many records are in memory at once while missing entries of the index are filled in.
+const RECORDS_AT_ONCE: usize = 1000;
+
 /// Returns `{batchItemFailures}` for a batch, and `{rebuilt: [{region, exports, changed, references}]}` for a
 /// request. `references` is the number of records that `references.json` knows.
 pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
@@ -45,17 +48,15 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
         by_region.entry(key.region.clone()).or_default().push(key.clone());
     }
     for (region, keys) in by_region {
-        let (read, index) = update_index(&region, &keys, invocation).await;
+        let (read, indexed) = update_index(&region, &keys, invocation).await;
         // The other document is updated even if the index cannot be written.
         let gone = gone(&keys, &read);
         let references =
             invocation.estate.change_references(&region, &read, DeletedRecords::These(&gone)).await;
         // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the
         // export, the entry has to come from the other record.
-        let changed = match index.and_then(|index| Ok(references?.unindexed(&index))) {
-            Ok(lacking) if !lacking.is_empty() => {
-                update_index(&region, &lacking, invocation).await.1.map(drop)
-            }
+        let changed = match indexed.and_then(|indexed| Ok(references?.unindexed(&region, &indexed))) {
+            Ok(lacking) if !lacking.is_empty() => complete_index(&region, &lacking, invocation).await,
             other => other.map(drop),
         };
         let unread: BTreeMap<RecordKey, Error> =
@@ -74,30 +75,20 @@ async fn follow(event: &Value, invocation: &Invocation) -> Result<Value> {
     }
 }
 
-/// Reads records, and updates their entries in the index. Returns the records and the updated index.
+/// Reads records, and updates their entries in the index. Returns the records and the names that the index then has.
 /// The records are returned even if the index cannot be read or written.
 async fn update_index(
     region: &Region,
     keys: &[RecordKey],
     invocation: &Invocation,
-) -> (Vec<Read>, Result<Index>) {
+) -> (Vec<Read>, Result<BTreeSet<String>>) {
     let mut read = None;
-    let mut updated = Index::new(region);
+    let mut indexed = BTreeSet::new();
     let changed = invocation
         .index
         .change(region, async |index| {
-            let now = invocation.estate.read_extracts(keys.to_vec()).await;
-            for (key, _, record) in &now {
-                // Nobody knows what an unreadable record exports, so its entries stay as they are.
-                if let Ok(record) = record {
-                    index.update_for_stack(key, record, None);
-                }
-            }
-            for key in gone(keys, &now) {
-                index.remove_for_stack(&key);
-            }
-            read = Some(now);
-            updated = index.clone();
+            read = Some(read_into(index, keys, invocation).await);
+            indexed = index.names().filter(|name| index.lookup(name).is_some()).map(str::to_owned).collect();
             Ok(())
         })
         .await;
@@ -105,7 +96,29 @@ async fn update_index(
         Some(read) => read,
         None => invocation.estate.read_extracts(keys.to_vec()).await,
     };
-    (read, changed.map(|_| updated))
+    (read, changed.map(|_| indexed))
+}
+
+/// Enters the exports of stacks that the index lacks. If the index was lost, these are all stacks of the region.
+async fn complete_index(region: &Region, lacking: &[RecordKey], invocation: &Invocation) -> Result<()> {
+    let complete = async |index: &mut Index| {
+        for keys in lacking.chunks(RECORDS_AT_ONCE) {
+            read_into(index, keys, invocation).await;
+        }
+        Ok(())
+    };
+    invocation.index.change(region, complete).await.map(drop)
+}
+
+/// Reads records, updates their entries in `index`, and returns them.
+async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocation) -> Vec<Read> {
+    let read = invocation.estate.read_extracts(keys.to_vec()).await;
+    let gone = gone(keys, &read);
+    // Nobody knows what an unreadable record exports, so its entries stay as they are.
+    let readable = read.iter().filter_map(|(key, _, record)| Some((key, Some(record.as_ref().ok()?))));
+    let stacks: Vec<_> = readable.chain(gone.iter().map(|key| (key, None))).collect();
+    index.update(&stacks);
+    read
 }
 
 /// Returns those of the records that do not exist.

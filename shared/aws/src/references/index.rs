@@ -117,18 +117,12 @@ impl IndexStore {
     /// Updates the entries of a stack and of its nested stacks in the index. The entries of records that are
     /// gone (`None`) are removed. A failure is returned as a warning, because the index repairs itself.
     pub async fn update(&self, root: &RecordKey, records: &[(RecordKey, Option<&Record>)]) -> Option<String> {
+        let extracts: Vec<_> =
+            records.iter().map(|(key, record)| (key, record.map(RecordReferences::of))).collect();
+        let stacks: Vec<_> = extracts.iter().map(|(key, extract)| (*key, extract.as_ref())).collect();
         let changed = self
             .change(&root.region, async |index| {
-                // Entries of deleted records are removed first, because another of these stacks may export
-                // the same name now.
-                for (key, _) in records.iter().filter(|(_, record)| record.is_none()) {
-                    index.remove_for_stack(key);
-                }
-                for (key, record) in records {
-                    if let Some(record) = record {
-                        index.update_for_stack(key, &RecordReferences::of(record), None);
-                    }
-                }
+                index.update(&stacks);
                 Ok(())
             })
             .await;

@@ -12,7 +12,6 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::imports::Reads;
-use super::index::Index;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
@@ -194,12 +193,12 @@ impl References {
         new
     }
 
-    /// Returns the stacks that export a name which the index lacks.
-    pub fn unindexed(&self, index: &Index) -> Vec<RecordKey> {
+    /// Returns the stacks that export a name which is not among the `indexed` ones.
+    pub fn unindexed(&self, region: &Region, indexed: &BTreeSet<String>) -> Vec<RecordKey> {
         let is_lacking =
-            |extract: &RecordReferences| extract.exports.keys().any(|name| index.lookup(name).is_none());
+            |extract: &RecordReferences| extract.exports.keys().any(|name| !indexed.contains(name));
         let lacking = self.entries.iter().filter(|(_, (_, extract))| is_lacking(extract));
-        lacking.map(|(stack, _)| RecordKey::new(stack.clone(), index.region().clone())).collect()
+        lacking.map(|(stack, _)| RecordKey::new(stack.clone(), region.clone())).collect()
     }
 
     /// Removes a stack that no longer exists. Returns whether it had an entry.

@@ -3,6 +3,11 @@
 //! The index is only a hint. An import is verified with the record of its producer, and a destroy does not
 //! use the index at all. It can be rebuilt from the records at any time.
 
+use std::sync::Arc;
+
+use indexmap::IndexMap;
+use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::extract::RecordReferences;
@@ -22,7 +27,10 @@ pub fn place(prefix: &str, region: &Region) -> String {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Index {
     region: Region,
+    /// The fields of the document. `exports` is empty here, and only keeps its place among them.
     document: Map<String, Value>,
+    /// Copies of an index share the entries, because those of a large region take tens of megabytes.
+    exports: IndexMap<String, Arc<StoredEntry>>,
 }
 
 /// What the index says about an export.
@@ -50,7 +58,7 @@ impl Index {
         document.insert("indexVersion".into(), json!(INDEX_VERSION));
         document.insert("region".into(), json!(region.as_str()));
         document.insert("exports".into(), json!({}));
-        Self { region: region.clone(), document }
+        Self { region: region.clone(), document, exports: IndexMap::new() }
     }
 
     /// Reads an index.
@@ -59,7 +67,7 @@ impl Index {
     /// Returns [`Code::UnsupportedIndexVersion`] for an index that a newer tool has written. Such an index is
     /// never overwritten, not even to rebuild it (requirement E11).
     pub fn parse(body: &[u8], region: &Region) -> Result<ParsedIndex> {
-        let Ok(Value::Object(document)) = serde_json::from_slice(body) else {
+        let Ok(Value::Object(mut document)) = serde_json::from_slice(body) else {
             return Ok(ParsedIndex::Corrupt);
         };
         let version = document.get("indexVersion").unwrap_or(&Value::Null);
@@ -75,13 +83,17 @@ impl Index {
             }
             return Ok(ParsedIndex::Corrupt);
         }
-        let entries = document.get("exports").and_then(Value::as_object);
-        let whole = entries.is_some_and(|entries| entries.values().all(|entry| read(entry).is_some()));
+        let Some(entries) = document.get_mut("exports").and_then(Value::as_object_mut) else {
+            return Ok(ParsedIndex::Corrupt);
+        };
+        let exports: Option<IndexMap<_, _>> = std::mem::take(entries)
+            .into_iter()
+            .map(|(name, entry)| Some((name, Arc::new(StoredEntry::parse(entry)?))))
+            .collect();
         let here = document.get("region").is_none_or(|named| named.as_str() == Some(region.as_str()));
-        Ok(if whole && here {
-            ParsedIndex::Index(Self { region: region.clone(), document })
-        } else {
-            ParsedIndex::Corrupt
+        Ok(match exports {
+            Some(exports) if here => ParsedIndex::Index(Self { region: region.clone(), document, exports }),
+            _ => ParsedIndex::Corrupt,
         })
     }
 
@@ -108,13 +120,13 @@ impl Index {
                 index.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag });
             }
         }
-        index.sort();
+        index.exports.sort_keys();
         index
     }
 
     /// Returns the document as it is stored, indented by two spaces.
     pub fn to_bytes(&self) -> Vec<u8> {
-        serde_json::to_vec_pretty(&self.document).unwrap_or_default()
+        serde_json::to_vec_pretty(self).unwrap_or_default()
     }
 
     pub fn region(&self) -> &Region {
@@ -122,57 +134,52 @@ impl Index {
     }
 
     pub fn lookup(&self, name: &str) -> Option<IndexEntry> {
-        let entry = read(self.exports()?.get(name)?)?;
+        let entry = &self.exports.get(name)?.known;
         // An import looks only at its own region (requirement E32), so an entry of another region does not count.
-        (entry.producer.region == self.region).then_some(entry)
+        (entry.producer.region == self.region).then(|| entry.clone())
     }
 
     /// Returns the exported names in the order of the document.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.exports().into_iter().flatten().map(|(name, _)| name.as_str())
+        self.exports.keys().map(String::as_str)
     }
 
-    /// Updates the entries of a stack from its record. Exports that it no longer has are removed.
+    /// Updates the entries of stacks from their records, with one pass over the index. A stack without a record is gone.
     ///
-    /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An
-    /// older record owns no name and gets only those that are free (requirements E1, E4). So the order in which two
-    /// such stacks are indexed does not matter. An export that is only held takes no name from another stack either.
-    pub fn update_for_stack(&mut self, key: &RecordKey, record: &RecordReferences, etag: Option<&str>) {
-        if key.region != self.region {
-            return;
-        }
-        self.retain(|name, entry| entry.producer != *key || record.exports.contains_key(name));
-        for (name, value) in &record.exports {
-            let owner = self.lookup(name).map(|entry| entry.producer);
-            if owner.is_none_or(|owner| owner == *key || record.says_exports && !record.only_holds(name)) {
-                let value = value.clone();
-                let etag = etag.map(str::to_owned);
-                self.patch(name, &IndexEntry { value, producer: key.clone(), etag });
+    /// Exports that they no longer have are removed first, because another of these stacks may export the same name now.
+    pub fn update(&mut self, stacks: &[(&RecordKey, Option<&RecordReferences>)]) {
+        let stacks = stacks.iter().copied().filter(|(key, _)| key.region == self.region);
+        let stacks: IndexMap<_, _> = stacks.collect();
+        self.exports.retain(|name, entry| match stacks.get(&entry.known.producer) {
+            Some(record) => record.is_some_and(|record| record.exports.contains_key(name)),
+            None => true,
+        });
+        for (key, record) in stacks {
+            if let Some(record) = record {
+                self.add_exports(key, record);
             }
         }
     }
 
-    /// Removes the entries of a stack that no longer exists.
-    pub fn remove_for_stack(&mut self, key: &RecordKey) {
-        self.retain(|_, entry| entry.producer != *key);
+    /// Enters the exports of a stack.
+    ///
+    /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An
+    /// older record owns no name and gets only those that are free (requirements E1, E4). So the order in which two
+    /// such stacks are indexed does not matter. An export that is only held takes no name from another stack either.
+    fn add_exports(&mut self, key: &RecordKey, record: &RecordReferences) {
+        for (name, value) in &record.exports {
+            let owner = self.lookup(name).map(|entry| entry.producer);
+            if owner.is_none_or(|owner| owner == *key || record.says_exports && !record.only_holds(name)) {
+                self.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag: None });
+            }
+        }
     }
 
     /// Sets one entry. If its producer stays the same, its unknown fields are kept.
     pub fn patch(&mut self, name: &str, entry: &IndexEntry) {
-        let exports = self.document.entry("exports").or_insert_with(|| json!({}));
-        let Some(exports) = exports.as_object_mut() else { return };
-        let known = exports
-            .get(name)
-            .filter(|known| read(known).is_some_and(|known| known.producer == entry.producer));
-        let mut fields = known.and_then(Value::as_object).cloned().unwrap_or_default();
-        fields.insert("value".into(), entry.value.clone());
-        fields.insert("producerStack".into(), json!(entry.producer.stack.as_str()));
-        fields.insert("producerRegion".into(), json!(entry.producer.region.as_str()));
-        match &entry.etag {
-            Some(etag) => fields.insert("producerEtag".into(), json!(etag)),
-            None => fields.shift_remove("producerEtag"),
-        };
-        exports.insert(name.to_owned(), Value::Object(fields));
+        let earlier = self.exports.get(name).filter(|earlier| earlier.known.producer == entry.producer);
+        let unknown = earlier.map(|earlier| earlier.unknown.clone()).unwrap_or_default();
+        self.exports.insert(name.to_owned(), Arc::new(StoredEntry { known: entry.clone(), unknown }));
     }
 
     /// Sets the time of the last write, in milliseconds since 1970.
@@ -188,23 +195,30 @@ impl Index {
             document.shift_remove("lastModified");
             Value::Object(document)
         };
+        let has_the_same = |(name, entry): (&String, &Arc<StoredEntry>)| {
+            other
+                .exports
+                .get(name)
+                .is_some_and(|other| other == entry || same(&json!(**other), &json!(**entry)))
+        };
         same(&without(self), &without(other))
+            && self.exports.len() == other.exports.len()
+            && self.exports.iter().all(has_the_same)
     }
+}
 
-    fn exports(&self) -> Option<&Map<String, Value>> {
-        self.document.get("exports").and_then(Value::as_object)
-    }
-
-    fn retain(&mut self, mut keep: impl FnMut(&str, &IndexEntry) -> bool) {
-        if let Some(exports) = self.document.get_mut("exports").and_then(Value::as_object_mut) {
-            exports.retain(|name, entry| read(entry).is_none_or(|entry| keep(name, &entry)));
+impl Serialize for Index {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        let exports: IndexMap<&String, &StoredEntry> =
+            self.exports.iter().map(|(name, entry)| (name, entry.as_ref())).collect();
+        let mut fields = serializer.serialize_map(None)?;
+        for (name, value) in &self.document {
+            match name.as_str() {
+                "exports" => fields.serialize_entry(name, &exports)?,
+                _ => fields.serialize_entry(name, value)?,
+            }
         }
-    }
-
-    fn sort(&mut self) {
-        if let Some(exports) = self.document.get_mut("exports").and_then(Value::as_object_mut) {
-            exports.sort_keys();
-        }
+        fields.end()
     }
 }
 
@@ -218,13 +232,39 @@ pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name
 /// Whether the record is below version 9, whether it only holds the export, and its key.
 pub(super) type Rank<'k> = (bool, bool, &'k RecordKey);
 
-fn read(entry: &Value) -> Option<IndexEntry> {
-    let text = |field: &str| entry.get(field).and_then(Value::as_str);
-    Some(IndexEntry {
-        value: entry.get("value")?.clone(),
-        producer: RecordKey::parse(text("producerStack")?, text("producerRegion")?).ok()?,
-        etag: text("producerEtag").map(str::to_owned),
-    })
+/// An entry with the fields that other tools have added to it.
+#[derive(Debug, PartialEq)]
+struct StoredEntry {
+    known: IndexEntry,
+    unknown: Vec<(String, Value)>,
+}
+
+impl StoredEntry {
+    fn parse(entry: Value) -> Option<Self> {
+        let Value::Object(mut fields) = entry else { return None };
+        let value = fields.shift_remove("value")?;
+        let mut text = |field: &str| fields.shift_remove(field)?.as_str().map(str::to_owned);
+        let producer = RecordKey::parse(&text("producerStack")?, &text("producerRegion")?).ok()?;
+        let etag = text("producerEtag");
+        Some(Self { known: IndexEntry { value, producer, etag }, unknown: fields.into_iter().collect() })
+    }
+}
+
+impl Serialize for StoredEntry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        let IndexEntry { value, producer, etag } = &self.known;
+        let mut fields = serializer.serialize_map(None)?;
+        fields.serialize_entry("value", value)?;
+        fields.serialize_entry("producerStack", producer.stack.as_str())?;
+        fields.serialize_entry("producerRegion", producer.region.as_str())?;
+        if let Some(etag) = etag {
+            fields.serialize_entry("producerEtag", etag)?;
+        }
+        for (name, value) in &self.unknown {
+            fields.serialize_entry(name, value)?;
+        }
+        fields.end()
+    }
 }
 
 #[cfg(test)]
@@ -283,9 +323,10 @@ mod tests {
             "Producer",
             json!({"outputs": {"BucketArn": "arn:aws:s3:::my-bucket"}, "exportNames": ["BucketArn"]}),
         );
-        index.update_for_stack(&key("Producer"), &RecordReferences::of(&again), None);
+        index.update(&[(&key("Producer"), Some(&RecordReferences::of(&again)))]);
         assert_eq!(String::from_utf8(index.to_bytes()).unwrap(), SEED);
-        index.update_for_stack(&key("Other"), &RecordReferences::of(&again), Some("\"e\""));
+        let etag = Some("\"e\"".to_owned());
+        index.patch("BucketArn", &IndexEntry { value: entry.value, producer: key("Other"), etag });
         let body = String::from_utf8(index.to_bytes()).unwrap();
         assert!(!body.contains("future") && body.contains("\"producerEtag\": \"\\\"e\\\"\""), "{body}");
     }
@@ -324,13 +365,13 @@ mod tests {
         let mut index = Index::new(&region());
         index.touch(1);
         let empty = index.clone();
-        index.update_for_stack(&key("P"), &RecordReferences::of(&producer("P", &["X", "Y"])), None);
+        index.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &["X", "Y"]))))]);
         assert_eq!(entries(&index), "X<P Y<P");
         let mut other = Index::new(&region());
-        other.update_for_stack(&key("P"), &RecordReferences::of(&producer("P", &["Y", "X"])), None);
+        other.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &["Y", "X"]))))]);
         other.touch(2);
         assert!(index.says_the_same(&other) && !index.says_the_same(&empty));
-        index.update_for_stack(&key("P"), &RecordReferences::of(&producer("P", &[])), None);
+        index.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &[]))))]);
         assert!(index.says_the_same(&empty));
     }
 
@@ -345,7 +386,7 @@ mod tests {
             for order in [[0, 1], [1, 0]] {
                 let mut index = Index::new(&region());
                 for at in order {
-                    index.update_for_stack(&stacks[at].0, &RecordReferences::of(stacks[at].1), None);
+                    index.update(&[(&stacks[at].0, Some(&RecordReferences::of(stacks[at].1)))]);
                 }
                 assert_eq!(index.lookup("VpcId").unwrap().value, "exported");
                 let rebuilt = Index::rebuild(&region(), order.map(|at| (&stacks[at].0, &extracts[at], None)));
@@ -353,23 +394,21 @@ mod tests {
             }
         }
         let mut alone = Index::new(&region());
-        alone.update_for_stack(&key("Stg"), &RecordReferences::of(&record("Stg", plain)), None);
+        alone.update(&[(&key("Stg"), Some(&RecordReferences::of(&record("Stg", plain))))]);
         assert_eq!(alone.lookup("VpcId"), None, "no such export");
     }
 
     #[test]
     fn a_record_below_version_9_is_indexed_from_all_outputs_and_takes_no_name() {
         let mut index = Index::new(&region());
-        index.update_for_stack(
+        index.update(&[(
             &key("A"),
-            &RecordReferences::of(&record_of(8, "A", json!({"outputs": {"X": 0, "Y": false}}))),
-            None,
-        );
-        index.update_for_stack(
+            Some(&RecordReferences::of(&record_of(8, "A", json!({"outputs": {"X": 0, "Y": false}})))),
+        )]);
+        index.update(&[(
             &key("B"),
-            &RecordReferences::of(&record_of(8, "B", json!({"outputs": {"X": 1}}))),
-            None,
-        );
+            Some(&RecordReferences::of(&record_of(8, "B", json!({"outputs": {"X": 1}})))),
+        )]);
         assert_eq!(entries(&index), "X<A Y<A");
         assert_eq!(index.lookup("X").unwrap().value, 0);
     }
@@ -377,15 +416,37 @@ mod tests {
     #[test]
     fn what_a_destroyed_stack_held_goes() {
         let mut index = Index::new(&region());
-        index.update_for_stack(&key("A"), &RecordReferences::of(&producer("A", &["X"])), None);
-        index.update_for_stack(&key("B"), &RecordReferences::of(&producer("B", &["Y"])), None);
-        index.remove_for_stack(&key("A"));
+        index.update(&[(&key("A"), Some(&RecordReferences::of(&producer("A", &["X"]))))]);
+        index.update(&[(&key("B"), Some(&RecordReferences::of(&producer("B", &["Y"]))))]);
+        index.update(&[(&key("A"), None)]);
         assert_eq!(entries(&index), "Y<B");
         // E26: the index does not list exports that are being withdrawn either.
         let mut half = producer("B", &["Y"]);
         super::super::export_state::withdraw_all(&mut half);
-        index.update_for_stack(&key("B"), &RecordReferences::of(&half), None);
+        index.update(&[(&key("B"), Some(&RecordReferences::of(&half)))]);
         assert_eq!(entries(&index), "");
+    }
+
+    #[test]
+    fn a_name_that_one_stack_of_a_batch_gives_up_is_free_for_another() {
+        let owner = RecordReferences::of(&producer("A", &["X"]));
+        let without = RecordReferences::of(&producer("A", &[]));
+        let old = RecordReferences::of(&record_of(8, "B", json!({"outputs": {"X": 1}})));
+        for former in [None, Some(&without)] {
+            let mut index = Index::rebuild(&region(), [(&key("A"), &owner, None)]);
+            index.update(&[(&key("B"), Some(&old)), (&key("A"), former)]);
+            assert_eq!(entries(&index), "X<B");
+        }
+    }
+
+    #[test]
+    fn a_new_value_is_a_change_and_another_spelling_of_a_number_is_none() {
+        let with = |value: Value| {
+            let entry = json!({"value": value, "producerStack": "P", "producerRegion": "us-east-1"});
+            index(&json!({"indexVersion": 1, "exports": {"X": entry}}))
+        };
+        assert!(with(json!(1)).says_the_same(&with(json!(1.0))));
+        assert!(!with(json!(1)).says_the_same(&with(json!(2))));
     }
 
     #[test]
@@ -395,7 +456,7 @@ mod tests {
         assert_eq!(index.lookup("X"), None);
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         let mut own = Index::new(&region());
-        own.update_for_stack(&far, &RecordReferences::of(&producer("P", &["X"])), None);
+        own.update(&[(&far, Some(&RecordReferences::of(&producer("P", &["X"]))))]);
         let rebuilt =
             Index::rebuild(&region(), [(&far, &RecordReferences::of(&producer("P", &["X"])), None)]);
         assert_eq!((entries(&own), entries(&rebuilt)), (String::new(), String::new()));

@@ -450,7 +450,7 @@ mod tests {
                 known.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
             let mut index =
                 Index::rebuild(&key("A").region, extracts.iter().map(|(key, extract)| (*key, extract, None)));
-            index.update_for_stack(&key("A"), &extracts[0].1, None);
+            index.update(&[(&key("A"), Some(&extracts[0].1))]);
             assert_eq!(index.lookup("X").unwrap().producer, key(owner));
         }
     }
