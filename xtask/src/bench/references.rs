@@ -13,6 +13,8 @@ const TIMES: f64 = 1.2;
 const CURRENT: f64 = 1.0;
 /// The megabytes that may be resident at the largest size.
 const RESIDENT: f64 = 128.0;
+/// The seconds that a batch of events may take: half the time limit of `rebuild-index`.
+const BATCH: f64 = 30.0;
 /// How often imports, scans and bare reads are measured, in turn. The median counts, so this is an odd number.
 const ROUNDS: usize = 5;
 /// The number of stacks from which others import.
@@ -125,7 +127,11 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     let changed = size.requests("scan")?;
     exact("scan, 10 changed: GET of records", changed.reads, 10.0);
 
-    // A batch of events.
+    // The first batch of events finds no index of exports, and fills it with a second read and write.
+    let repair = size.requests("follow")?;
+    exact("1,000 events, no index: GET of documents", repair.index_reads, 3.0);
+    exact("1,000 events, no index: PUT", repair.writes, 3.0);
+    size.run(&["change"])?;
     let batch = size.requests("follow")?;
     exact("1,000 events: GET of documents", batch.index_reads, 2.0);
     exact("1,000 events: PUT", batch.writes, 2.0);
@@ -152,9 +158,14 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     for (name, steps) in [
         ("scan, nothing known", &["forget", "scan"][..]),
         ("scan, current", &["scan"]),
+        ("1,000 events, no index", &["change", "follow"]),
         ("1,000 events", &["change", "follow"]),
     ] {
-        let resident = size.run(steps)?["resident"].as_f64().unwrap_or(f64::MAX) / 1e6;
+        let found = size.run(steps)?;
+        if steps.contains(&"follow") {
+            rows.push(Row::new(format!("{records}: {name}"), seconds(&found, "follow"), "s").below(BATCH));
+        }
+        let resident = found["resident"].as_f64().unwrap_or(f64::MAX) / 1e6;
         let row = Row::new(format!("{records}: {name}: resident"), resident, "MB");
         rows.push(if last { row.below(RESIDENT) } else { row });
     }

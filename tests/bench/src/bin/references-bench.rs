@@ -54,7 +54,9 @@ impl Bench {
             "write" => records::put(&self.invocation, 0..self.count, "first", |_, _| {}).await,
             "change" => {
                 let stamp = settings::now().to_string();
-                records::put(&self.invocation, 0..CHANGED.min(self.count), &stamp, |_, _| {}).await
+                // An export changes too, so that the next batch of events has to write the index.
+                let change = |number, record: &mut Value| record["outputs"][export(number, 0)] = json!(stamp);
+                records::put(&self.invocation, 0..CHANGED.min(self.count), &stamp, change).await
             }
             "forget" => self.forget().await,
             "gets" => records::get(&self.invocation, 0..self.count).await,
