@@ -88,6 +88,7 @@ async fn update_index(
         .index
         .change(region, async |index| {
             read = Some(read_into(index, keys, invocation).await);
+            // An entry whose producer is in another region has a name, but no import can use it.
             indexed = index.names().filter(|name| index.lookup(name).is_some()).map(str::to_owned).collect();
             Ok(())
         })
@@ -110,7 +111,7 @@ async fn complete_index(region: &Region, lacking: &[RecordKey], invocation: &Inv
     invocation.index.change(region, complete).await.map(drop)
 }
 
-/// Reads records, updates their entries in `index`, and returns them.
+/// Reads records, updates their entries in `index`, and returns the records.
 async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocation) -> Vec<Read> {
     let read = invocation.estate.read_extracts(keys.to_vec()).await;
     let gone = gone(keys, &read);

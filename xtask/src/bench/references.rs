@@ -14,7 +14,7 @@ const CURRENT: f64 = 1.0;
 /// The megabytes that may be resident at the largest size.
 const RESIDENT: f64 = 128.0;
 /// The seconds that a batch of events may take: half the time limit of `rebuild-index`.
-const BATCH: f64 = 30.0;
+const BATCH_SECONDS: f64 = 30.0;
 /// How often imports, scans and bare reads are measured, in turn. The median counts, so this is an odd number.
 const ROUNDS: usize = 5;
 /// The number of stacks from which others import.
@@ -163,7 +163,9 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     ] {
         let found = size.run(steps)?;
         if steps.contains(&"follow") {
-            rows.push(Row::new(format!("{records}: {name}"), seconds(&found, "follow"), "s").below(BATCH));
+            rows.push(
+                Row::new(format!("{records}: {name}"), seconds(&found, "follow"), "s").below(BATCH_SECONDS),
+            );
         }
         let resident = found["resident"].as_f64().unwrap_or(f64::MAX) / 1e6;
         let row = Row::new(format!("{records}: {name}: resident"), resident, "MB");
