@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -31,6 +31,9 @@ impl Handler {
 
     /// Creates a handler in the account and the region of a client.
     pub fn at(api: &Api, name: &str, answer: impl Fn(&Value) -> Option<Value> + Send + 'static) -> Self {
+        static HANDLERS: AtomicUsize = AtomicUsize::new(0);
+        // A world keeps the resources of earlier tests. A queue of theirs would lack the policy, and get no request.
+        let name = &format!("{name}-handler-{}", HANDLERS.fetch_add(1, Ordering::Relaxed));
         let policy = json!({"Version": "2012-10-17", "Statement": [{
             "Effect": "Allow", "Principal": {"Service": "sns.amazonaws.com"}, "Action": "sqs:SendMessage", "Resource": "*",
         }]});
