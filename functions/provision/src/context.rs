@@ -12,11 +12,14 @@ use cdkd_aws::providers::service_apis::ServiceApis;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
+use cdkd_core::Result;
 use cdkd_core::name::{Account, Region};
 use cdkd_core::protocol::call::is_refused_as_too_many;
 use cdkd_core::provider::{Address, Progress, ProviderKind, ProviderResult, Status};
+use cdkd_core::secrets::comparison::{Comparison, UndecidedValue, has_bare_mask};
 use cdkd_core::services;
 use cdkd_core::state::Record;
+use cdkd_core::value::Node;
 use serde_json::Value;
 
 use crate::secrets::Secrets;
@@ -105,6 +108,39 @@ impl<'s> Context<'s> {
 
     /// Reads a resource itself, and masks its secrets.
     pub async fn read(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
+        let response = self.read_unmasked(address).await;
+        self.secrets.gated(response, |model| model.map(|model| self.secrets.model(&model, address.type_name)))
+    }
+
+    /// See [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).
+    pub async fn compare_live_forms(
+        &self,
+        address: Option<Address<'_>>,
+        desired: &Value,
+        values: &[UndecidedValue],
+    ) -> Result<Vec<Comparison>> {
+        let mut model = Value::Null;
+        if let Some(address) = address {
+            match self.secrets.gated(self.read_unmasked(address).await, |model| model) {
+                Ok(found) => model = found.unwrap_or_default(),
+                Err(refused) if refused.may_pass() => return Err(refused.error),
+                // A role may be allowed to update what it cannot read. Then only the secrets can tell.
+                Err(_) => {}
+            }
+        }
+
+        // A mask without a note may stand for any secret of the stack.
+        if values.iter().any(|value| has_bare_mask(&value.recorded)) {
+            let properties =
+                Node::List(self.record.borrow().resources().map(|(_, state)| state.lifted()).collect());
+            for secret in properties.secrets() {
+                self.secrets.reader.try_read([secret]).await?;
+            }
+        }
+        self.secrets.reader.compare(values, model, desired).await
+    }
+
+    async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let type_name = address.type_name;
         let schedule = schedule(address);
         if schedule.is_none() && !services::is_only_way(type_name) {
@@ -116,8 +152,7 @@ impl<'s> Context<'s> {
             account: self.account(),
             region: self.region(),
         };
-        let response = live.read(type_name, address.identifier, schedule.as_ref()).await;
-        self.secrets.gated(response, |model| model.map(|model| self.secrets.model(&model, type_name)))
+        live.read(type_name, address.identifier, schedule.as_ref()).await
     }
 }
 

@@ -13,17 +13,19 @@ use cdkd_core::plan::Step;
 use cdkd_core::plan::identity::ResourceIdentity;
 use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
-use cdkd_core::provider::{Intent, Provider, ProviderKind};
+use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::exports::Published;
 use cdkd_core::run::RunOperation;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::secrets::comparison::{Comparison, UndecidedValue};
 use cdkd_core::services::Operation;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::Lookups;
 use cdkd_core::template::macros::Confirmation;
 use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
+use serde_json::Value;
 
 use crate::context::{Context, rate};
 use crate::exports::Exports;
@@ -150,6 +152,15 @@ impl Host for AwsHost<'_> {
 
     fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()> {
         Box::pin(self.context.secrets.recognize(state))
+    }
+
+    fn compare_live_forms<'a>(
+        &'a self,
+        address: Option<Address<'a>>,
+        desired: &'a Value,
+        values: &'a [UndecidedValue],
+    ) -> Pending<'a, Result<Vec<Comparison>>> {
+        Box::pin(self.context.compare_live_forms(address, desired, values))
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {

@@ -40,12 +40,8 @@ impl Secrets {
         let Node::Map(properties) = properties else { return Ok(properties) };
         let mut readable = IndexMap::new();
         for (name, value) in properties {
-            match self.reader.read_secrets(value.secrets()).await {
-                Err(error) if error.kind() == Kind::Retryable => return Err(error),
-                Err(_) => {}
-                Ok(_) => {
-                    readable.insert(name, value);
-                }
+            if self.reader.try_read(value.secrets()).await? {
+                readable.insert(name, value);
             }
         }
         Ok(Node::Map(readable))
@@ -73,10 +69,7 @@ impl Secrets {
             return Ok(());
         }
         for secret in placeholders::lift(&sent.clone().into_preview(), None).secrets() {
-            match self.reader.read_secrets([secret]).await {
-                Err(error) if error.kind() == Kind::Retryable => return Err(error),
-                _ => {}
-            }
+            self.reader.try_read([secret]).await?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::planning::repeat::{check_is_deployed, check_is_expected};
+use cdkd_core::run::planning::rewritten_parameters;
 use cdkd_core::run::steps::begin::{Begun, note_deploy};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
 use cdkd_core::run::{Run, StackRef};
@@ -54,6 +55,10 @@ pub(crate) async fn stack(
     let revision = revisions.read_if_any(&source, fetched).await?;
     check_is_deployed(&key, &inputs.config, revision.as_ref())?;
     check_is_expected(&key, &inputs.config, found.root.as_ref())?;
+    let healed = match (&found.root, &revision) {
+        (Some(record), Some(revision)) => rewritten_parameters::heal(record, revision, &inputs)?,
+        _ => None,
+    };
     let deployed = revision
         .map(|revision| DeployedTemplates::new(&inputs, &revision, source.is_stored()))
         .unwrap_or_default();
@@ -73,8 +78,8 @@ pub(crate) async fn stack(
         Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
     }
     lookups.extend(config.deploy()?.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
-    let bound =
-        invocation.lookups.bind(inputs, found.root.as_ref().unwrap_or(&new), &stack_id, lookups).await?;
+    let with_parameters = healed.as_ref().or(found.root.as_ref()).unwrap_or(&new);
+    let bound = invocation.lookups.bind(inputs, with_parameters, &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, account, &run.execution);
     stack.begun_at = begun_at;
     if run.dry_run {

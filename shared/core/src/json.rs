@@ -149,6 +149,16 @@ pub fn is_switched_off(value: &Value) -> bool {
     })
 }
 
+/// Returns the JSON pointer of a key in the object at `pointer`.
+pub(crate) fn member(pointer: &str, key: &str) -> String {
+    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
+}
+
+/// Returns the keys and indices of a JSON pointer.
+pub(crate) fn segments(pointer: &str) -> impl Iterator<Item = String> {
+    pointer.split('/').skip(1).map(|segment| segment.replace("~1", "/").replace("~0", "~"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -294,6 +294,23 @@ impl Node {
         if let Node::Text(text) = self { text.as_plain() } else { None }
     }
 
+    /// Returns the part at a JSON pointer.
+    pub(crate) fn pointer(&self, pointer: &str) -> Option<&Self> {
+        crate::json::segments(pointer).try_fold(self, |node, segment| match node {
+            Node::List(items) => items.get(segment.parse::<usize>().ok()?),
+            Node::Map(map) => map.get(&segment),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn pointer_mut(&mut self, pointer: &str) -> Option<&mut Self> {
+        crate::json::segments(pointer).try_fold(self, |node, segment| match node {
+            Node::List(items) => items.get_mut(segment.parse::<usize>().ok()?),
+            Node::Map(map) => map.get_mut(&segment),
+            _ => None,
+        })
+    }
+
     /// Converts a string, a number or a boolean to a string, as CloudFormation does (requirement T10).
     pub fn scalar_text(&self) -> Option<Text> {
         match self {

@@ -8,6 +8,7 @@
 //! Sources: AWS Secrets Manager API Reference, `GetSecretValue`; AWS Systems Manager API Reference,
 //! `GetParameter`.
 
+mod comparison;
 pub(crate) mod no_echo;
 pub mod plaintext;
 pub mod secret_values;
@@ -25,7 +26,7 @@ use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::state::Record;
 use cdkd_core::template::{Lookup, LookupResult, Lookups};
 use cdkd_core::value::{GeneratedSecret, Node, Piece, Secret, Text};
-use cdkd_core::{Code, Error, Result, schema};
+use cdkd_core::{Code, Error, Kind, Result, schema};
 use serde_json::{Map, Value};
 use zeroize::Zeroize as _;
 
@@ -90,6 +91,16 @@ impl SecretReader {
         secrets: impl IntoIterator<Item = &'s Secret>,
     ) -> Result<BTreeMap<String, String>> {
         self.fetch(secrets, &BTreeMap::new()).await
+    }
+
+    /// Reads secrets, and returns whether all of them could be read.
+    ///
+    /// Fails only with an error that may pass.
+    pub async fn try_read<'s>(&self, secrets: impl IntoIterator<Item = &'s Secret>) -> Result<bool> {
+        match self.read_secrets(secrets).await {
+            Err(error) if error.kind() == Kind::Retryable => Err(error),
+            read => Ok(read.is_ok()),
+        }
     }
 
     /// Reads secrets in the same versions with which an earlier call was made.

@@ -112,6 +112,7 @@ impl<'d> Deploy<'d> {
             };
         }
         let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
+        Box::pin(self.compare_masked_values(step, &target)).await?;
         if was_denied {
             target = self.replaceable(step, &target).await?;
         }

@@ -3,14 +3,17 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use serde_json::Value;
+
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::plan::Step;
 use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Entry;
-use crate::provider::{Intent, Provider, ProviderKind};
+use crate::provider::{Address, Intent, Provider, ProviderKind};
 use crate::references::exports::Published;
+use crate::secrets::comparison::{Comparison, UndecidedValue};
 use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
 use crate::template::macros::Confirmation;
@@ -64,6 +67,14 @@ pub trait Host {
 
     /// Reads the secrets of a resource state as far as possible, so that they are masked when AWS repeats them.
     fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()>;
+
+    /// Compares values on record with those in the `desired` properties by their plaintexts, and by what AWS has at the address.
+    fn compare_live_forms<'a>(
+        &'a self,
+        address: Option<Address<'a>>,
+        desired: &'a Value,
+        values: &'a [UndecidedValue],
+    ) -> Pending<'a, Result<Vec<Comparison>>>;
 
     /// Returns the properties whose secrets can still be read.
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;

@@ -150,7 +150,7 @@ impl Engine<'_> {
     pub async fn roll_back(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
         let goes_on = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
-        match Box::pin(self.undo(plan, goes_on)).await {
+        match Box::pin(self.undo(&self.with_respelled_values(plan), goes_on)).await {
             Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
             Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
             Err(second) if is_raised(&second) => Err(second),
@@ -186,6 +186,7 @@ impl Engine<'_> {
         if self.wait_for_imports(&plan.imports).await? == End::Later {
             return Ok(End::Later);
         }
+        Box::pin(self.heal_attributes()).await?;
         deploy.complete_snapshots().await?;
         let offers = Offers::begin(&deploy).await?;
         let steps =

@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::deletes::{deletes_in, deletion_policy};
+use super::masked;
 use super::pins::Pins;
 use super::planned_values::{PlannedChange, PlannedResources};
 use super::recorded::can_be_read;
@@ -252,6 +253,9 @@ impl Planner<'_> {
         let state = self.record.view(id);
         let unread = self.unread(&desired);
         let is_certain = desired.unknown().is_none();
+        let with_unknowns = (!is_certain).then(|| desired.clone());
+        let is_healed = masked::uses_needless_mask(&desired, self.record)
+            || same_type.is_some_and(|state| !masked::needlessly_masked_attributes(state).is_empty());
         let before = state.map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
         let mut desired = with_stack_tags(schema, desired.into_preview(), &tags);
         schema::coerce(schema, &mut desired);
@@ -261,7 +265,15 @@ impl Planner<'_> {
             }
         }
 
-        let change = PropertyChange { provider, schema, before: &before, desired: &desired };
+        let mut undecided = masked::undecided_pointers(&before, &desired);
+        if let Some(desired) = &with_unknowns {
+            undecided
+                .retain(|pointer| desired.pointer(pointer).is_some_and(|value| value.unknown().is_none()));
+        }
+        let assumed = (!undecided.is_empty()).then(|| masked::assume_same(&before, &desired, &undecided));
+        let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
+        let change = PropertyChange { before: assumed.as_ref().unwrap_or(&before), ..as_stored };
+
         if let Some(earlier) = self.returning(id, change, is_certain)? {
             return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
         }
@@ -277,9 +289,12 @@ impl Planner<'_> {
         let (operation, why) = match state {
             None => (Operation::Create, Vec::new()),
             Some(state) => match change.plan(state, is_forced, outdated_by)? {
-                RequiredChange::Update { changed } => (Operation::Update, changed),
                 RequiredChange::Replace { because } => (Operation::Replace, because),
-                RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
+                _ if assumed.is_some() => (Operation::Update, schema::changed(&before, &desired)),
+                RequiredChange::Update { changed } => (Operation::Update, changed),
+                RequiredChange::Same if met_change || is_doubtful || is_healed => {
+                    (Operation::Check, Vec::new())
+                }
                 RequiredChange::Same if differs_on_record(state, resource, own) => {
                     (Operation::Note, Vec::new())
                 }
@@ -309,7 +324,10 @@ impl Planner<'_> {
                     schema::coerce(schema, &mut worst);
                     needs_new(&worst)
                 };
-                is_doubtful || needs_new(&desired) || met_change && at_worst()
+                // A value that may only be masked never allows a loss of data.
+                let if_different =
+                    assumed.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
+                is_doubtful || if_different || needs_new(&desired) || met_change && at_worst()
             });
         let action = Action { provider, operation, why };
         let mut step = self.step_of(id, resource, action, desired, self.record.resource(id))?;

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::diff::pointer;
+use super::masked::{assume_same, undecided_pointers};
 use super::{Operation, Step};
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, does_harm_again};
@@ -39,6 +40,15 @@ pub fn changed_generator(type_name: &str, before: &Value, desired: &Value) -> Op
 pub(super) fn warning_about_new_value(step: &Step) -> Option<String> {
     let before = step.before.as_ref()?;
     let name = changed_generator(&step.type_name, before.properties(), &step.desired)?;
+
+    // The apply generates nothing for a value that may only be masked.
+    let undecided = undecided_pointers(before.properties(), &step.desired);
+    changed_generator(
+        &step.type_name,
+        &assume_same(before.properties(), &step.desired, &undecided),
+        &step.desired,
+    )?;
+
     (step.operation == Operation::Update).then(|| {
         format!(
             "AWS generates another value for `{}`, because {name} changes; what has the present value does not follow, and no \

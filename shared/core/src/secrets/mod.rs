@@ -7,8 +7,10 @@
 //! This module does not read secrets. `cdkd_aws::secrets` does, and lends the plaintexts to the [`redactor`].
 //! `Secrets::live` of the function `provision` puts them into the body of a call.
 
+pub mod comparison;
 pub mod dynamic_reference;
 mod forms;
+pub mod pattern;
 pub mod placeholders;
 pub mod redactor;
 pub mod reference;

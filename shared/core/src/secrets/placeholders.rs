@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 use serde_json::{Map, Value};
 
 use super::dynamic_reference::{self, HEAD};
-use crate::json::edit_strings;
+use crate::json::{edit_strings, member};
 use crate::value::{MASK, Node, Piece, Reason, Secret, Text};
 
 const OPEN: char = '\u{fdd0}';
@@ -217,11 +217,6 @@ fn lift_text<'n>(text: &str, notes: impl IntoIterator<Item = &'n Value>) -> Node
         _ => None,
     });
     Node::Text(fitting.unwrap_or_else(|| dynamic_reference::stored_pieces(text)))
-}
-
-/// Returns the JSON pointer of a key in the object at `pointer`.
-fn member(pointer: &str, key: &str) -> String {
-    format!("{pointer}/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
 #[cfg(test)]

@@ -308,7 +308,7 @@ pub(crate) fn find_counterpart<'n>(item: &Value, index: usize, wanted: &'n [Node
 
 /// Whether a key contains the name of a list element: `Name`, `Key`, `ParameterKey`, `Id` or `HeaderName`,
 /// for example.
-fn is_name_key(key: &str) -> bool {
+pub(super) fn is_name_key(key: &str) -> bool {
     ["Name", "Key", "Id"].iter().any(|end| key.ends_with(end) || key.eq_ignore_ascii_case(end))
 }
 

@@ -45,6 +45,10 @@ pub(crate) struct OwnMetadata {
     /// The client token of the call that the attributes of a custom resource come from. While the run lasts, it leads to
     /// secret values of the response, which the record does not contain.
     pub answered: Field<String>,
+    /// The JSON pointers of properties that have got another stored form for the same value. An undo leaves them as they are.
+    pub respelled: List<String>,
+    /// The nonce of the run that has done that.
+    pub respelled_by: Field<String>,
     /// The create has not ended.
     pub unfinished: Field<bool>,
     /// The token of the Cloud Control request for a resource that has not stabilized.

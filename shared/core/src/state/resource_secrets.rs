@@ -61,6 +61,32 @@ impl ResourceState {
         self.set_notes(placeholders.notes(marked));
     }
 
+    /// Takes the stored forms at some JSON pointers from other properties, which have the same values there. `nonce` is that of the run.
+    pub(crate) fn respell(&mut self, source: &Node, pointers: &[String], nonce: &str) {
+        let mut properties = self.lifted();
+        for pointer in pointers {
+            if let (Some(old), Some(new)) = (properties.pointer_mut(pointer), source.pointer(pointer)) {
+                old.clone_from(new);
+            }
+        }
+        let Ok((marked, placeholders)) = SecretPlaceholders::of(&properties) else { return };
+        self.set_marked(&marked, &placeholders);
+
+        let all = [self.respelled_by(nonce), pointers.to_vec()].concat();
+        self.change_own(|own| {
+            own.respelled.set_items(all);
+            own.respelled_by.set(Some(nonce.to_owned()));
+        });
+    }
+
+    /// Returns the JSON pointers that the run with this nonce has [respelled](Self::respell).
+    pub(crate) fn respelled_by(&self, nonce: &str) -> Vec<String> {
+        if self.own().respelled_by.as_str() != Some(nonce) {
+            return Vec::new();
+        }
+        self.own().respelled.items().cloned().collect()
+    }
+
     /// Sets the notes about the secrets in the properties, or removes them if there are none.
     pub fn set_notes(&mut self, notes: SecretNotes) {
         self.change_own(|own| own.texts = (!notes.is_empty()).then_some(Value::Object(notes)));

@@ -10,6 +10,7 @@ pub mod pruning;
 mod read_outputs;
 pub mod repeat;
 pub mod retirement;
+pub mod rewritten_parameters;
 pub mod role;
 pub mod rollback;
 pub mod stack;

@@ -1,0 +1,198 @@
+//! Finds out what [masked values](crate::plan::masked) stand for, so that they alone change nothing.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::apply::Deploy;
+use super::engine::{Engine, put};
+use super::target::Target;
+use crate::error::{Code, Error, Result};
+use crate::plan::masked::{assume_same, name_values, needlessly_masked_attributes, undecided_pointers};
+use crate::plan::snapshots::{self, Capture};
+use crate::plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
+use crate::provider::{Address, Subject, choose};
+use crate::secrets::comparison::{Comparison, UndecidedValue};
+use crate::state::{Change, ResourceState};
+
+impl Deploy<'_> {
+    /// Gives the values on record the stored forms of the target, wherever both stand for the same value.
+    ///
+    /// Fails if a value that may only be masked would replace the resource, or generate a new secret.
+    pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
+        let engine = self.engine;
+        let Some(mut state) = engine.resource(target.logical_id) else { return Ok(()) };
+        if state.resource_type() != target.type_name()
+            || step.operation == Operation::Adopt
+            || step.restores.is_some()
+        {
+            return Ok(());
+        }
+        let values = undecided_values(&state, target);
+        if values.is_empty() {
+            return Ok(());
+        }
+
+        let identifier = engine.identifier(&state);
+        let address = Address { type_name: target.type_name(), identifier: &identifier, state: Some(&state) };
+        let can_read = choose(Subject::Existing(&state)).can_import();
+        let comparisons =
+            engine.host.compare_live_forms(can_read.then_some(address), &target.desired, &values).await?;
+
+        let mut same = Vec::new();
+        let mut different = Vec::new();
+        let mut unknown = Vec::new();
+        for (value, comparison) in values.into_iter().zip(comparisons) {
+            match comparison {
+                Comparison::Same => same.push(value.pointer),
+                Comparison::Different => different.push(value.pointer),
+                Comparison::Unknown => unknown.push(value.pointer),
+            }
+        }
+
+        if !same.is_empty() {
+            state.respell(&target.node(), &same, &engine.settings.budget.nonce);
+            engine.change(self.put_with_snapshots(target.logical_id, &state)).await?;
+            engine.read_masked_attributes(target.logical_id).await?;
+        }
+
+        if step.operation == Operation::Replace {
+            return Ok(());
+        }
+        refuse_loss(
+            step,
+            target,
+            &state,
+            &unknown,
+            "neither AWS nor the secret tells whether it has changed",
+        )?;
+        if !step.may_replace {
+            refuse_loss(step, target, &state, &different, "only the deploy could tell that it has changed")?;
+        }
+        Ok(())
+    }
+
+    /// Returns the changes that put a respelled state on record, and keep the snapshots of it up to date.
+    fn put_with_snapshots(&self, logical_id: &str, state: &ResourceState) -> Vec<Change> {
+        let before = self.engine.record();
+        let outdated_before: BTreeSet<&str> = snapshots::outdated(&before).collect();
+        let mut after = before.clone();
+        after.put_resource(logical_id, state.clone());
+
+        let mut changes = vec![put(logical_id, state.clone())];
+        for id in snapshots::outdated(&after).filter(|id| !outdated_before.contains(id)) {
+            let Some(mut snapshot) = after.resource(id) else { continue };
+            let needs = snapshot.dependencies();
+            if let Some(capture) = Capture::of(&snapshot, &needs) {
+                capture.note(&mut snapshot, &after, &|id| plan::is_wanted_in(self.tree, id));
+                changes.push(put(id, snapshot));
+            }
+        }
+        changes
+    }
+}
+
+impl Engine<'_> {
+    /// Heals the attributes that earlier versions of cdkd have masked by chance, before any step uses one.
+    pub(super) async fn heal_attributes(&self) -> Result<()> {
+        let ids: Vec<String> = self.record().ids().map(str::to_owned).collect();
+        for id in ids {
+            self.read_masked_attributes(&id).await?;
+        }
+        Ok(())
+    }
+
+    async fn read_masked_attributes(&self, logical_id: &str) -> Result<()> {
+        let names = self.record().view(logical_id).map(needlessly_masked_attributes).unwrap_or_default();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+        let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(()) };
+
+        let mut attributes = state.attributes();
+        for name in names {
+            if let Some(value) = live.get(&name) {
+                attributes.insert(name, value.clone());
+            }
+        }
+        state.set_attributes(attributes);
+        self.change(vec![put(logical_id, state)]).await.map(drop)
+    }
+
+    /// Returns the plan with the stored forms that this run has found to mean the same. An undo has no reason to send the earlier ones.
+    pub(super) fn with_respelled_values(&self, plan: &Plan) -> Plan {
+        let nonce = &self.settings.budget.nonce;
+        let mut plan = plan.clone();
+        for step in &mut plan.applies {
+            let Some(before) = &mut step.before else { continue };
+            for recorded in self.resources_of(&step.id) {
+                let pointers = recorded.state.respelled_by(nonce);
+                if !pointers.is_empty() && recorded.state.is_same_resource(before) {
+                    before.respell(&recorded.state.lifted(), &pointers, nonce);
+                }
+            }
+        }
+        plan
+    }
+}
+
+fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<UndecidedValue> {
+    let mut pointers = undecided_pointers(state.properties(), &target.desired);
+
+    // Each response of a handler counts as another secret, which is no reason for a replacement if the value is the same.
+    if let Some(Value::Object(notes)) = &state.own().texts
+        && matches!(target.required_change(state), RequiredChange::Replace { .. })
+    {
+        let has_same_mask =
+            |pointer: &&String| state.properties().pointer(pointer) == target.desired.pointer(pointer);
+        pointers.extend(notes.keys().filter(has_same_mask).cloned());
+    }
+    if pointers.is_empty() {
+        return Vec::new();
+    }
+
+    let recorded = state.lifted();
+    let desired = target.node();
+    let values = pointers.into_iter().filter_map(|pointer| {
+        let recorded = recorded.pointer(&pointer)?.scalar_text()?;
+        let desired = desired.pointer(&pointer)?.scalar_text()?;
+        (recorded != desired).then_some(UndecidedValue { pointer, recorded, desired })
+    });
+    values.collect()
+}
+
+/// Fails if the values at these pointers are the only reason for a replacement or for a newly generated secret.
+fn refuse_loss(
+    step: &Step,
+    target: &Target<'_>,
+    state: &ResourceState,
+    pointers: &[String],
+    why: &str,
+) -> Result<()> {
+    let desired = &target.desired;
+    let loss_from = |before: &Value| {
+        let change = PropertyChange { provider: step.provisioner, schema: &target.schema, before, desired };
+        if matches!(change.required(), RequiredChange::Replace { .. }) {
+            return Some("replace the resource");
+        }
+        plan::changed_generator(target.type_name(), before, desired).map(|_| "generate a new secret")
+    };
+
+    let before = target.before(state);
+    let Some(loss) = loss_from(&before) else { return Ok(()) };
+    if loss_from(&assume_same(&before, desired, pointers)).is_some() {
+        return Ok(());
+    }
+
+    let id = target.logical_id;
+    let message = format!(
+        "{} of `{id}` ({}) is masked or refers to a secret, and {why}; a change would {loss}",
+        name_values(pointers),
+        target.type_name()
+    );
+    let hint = format!(
+        "if the value should stay, let the app and the secret have the one that was deployed; if the resource may be replaced, add `--recreate {id}`"
+    );
+    Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
+}

@@ -1,0 +1,138 @@
+//! A value that is masked, or was rewritten to a reference, is unknown and not different (requirement S25).
+//!
+//! A plan reads no secrets. It shows such a value as an update, and the apply compares the live forms before it calls anything.
+
+use serde_json::Value;
+
+use crate::json;
+use crate::schema;
+use crate::secrets::pattern::Pattern;
+use crate::state::{Record, ResourceState};
+use crate::value::{MASK, Node};
+
+/// Returns the JSON pointers of the texts whose stored forms differ, although they may stand for the same value.
+pub fn undecided_pointers(before: &Value, desired: &Value) -> Vec<String> {
+    let mut pointers = Vec::new();
+    collect_undecided(before, desired, "", &mut pointers);
+    pointers
+}
+
+fn collect_undecided(before: &Value, desired: &Value, pointer: &str, pointers: &mut Vec<String>) {
+    match (before, desired) {
+        (Value::Object(before), Value::Object(desired)) => {
+            for (key, new) in desired {
+                if let Some(old) = before.get(key).filter(|old| *old != new) {
+                    collect_undecided(old, new, &json::member(pointer, key), pointers);
+                }
+            }
+        }
+        (Value::Array(before), Value::Array(desired)) => {
+            for (index, (old, new)) in before.iter().zip(desired).enumerate() {
+                collect_undecided(old, new, &format!("{pointer}/{index}"), pointers);
+            }
+        }
+        _ => {
+            if let (Some(old), Some(new)) = (json::scalar(before), json::scalar(desired))
+                && old != new
+                && may_be_same(&old, &new)
+            {
+                pointers.push(pointer.to_owned());
+            }
+        }
+    }
+}
+
+fn may_be_same(old: &str, new: &str) -> bool {
+    let old_pattern = Pattern::new(old);
+    let new_pattern = Pattern::new(new);
+
+    // Another reference in the place of one is an edit, as it is for CloudFormation.
+    let is_hidden_by_cdkd = |text: &str| text.contains(MASK);
+    if old_pattern.gaps() == new_pattern.gaps() && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new) {
+        return false;
+    }
+    old_pattern.overlaps(&new_pattern)
+}
+
+/// Returns the properties on record as they are if the values at these pointers are the desired ones.
+pub fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Value {
+    let mut assumed = before.clone();
+    for pointer in pointers {
+        if let (Some(old), Some(new)) = (assumed.pointer_mut(pointer), desired.pointer(pointer)) {
+            old.clone_from(new);
+        }
+    }
+    assumed
+}
+
+/// Returns how messages name the values at some pointers.
+pub fn name_values(pointers: &[String]) -> String {
+    let names: Vec<String> =
+        pointers.iter().map(|pointer| json::segments(pointer).collect::<Vec<_>>().join(".")).collect();
+    names.join(", ")
+}
+
+/// Whether a text has a mask of cdkd. Where AWS hides a value itself, it writes more asterisks.
+fn has_mask(text: &str) -> bool {
+    text.contains(MASK) && !text.contains("****")
+}
+
+/// Returns the attributes that are masked although they cannot have a secret, and that AWS can tell again. Earlier versions of cdkd
+/// have masked whatever matched any secret of the stack.
+pub fn needlessly_masked_attributes(state: &ResourceState) -> Vec<String> {
+    let type_name = state.resource_type();
+    let is_needless =
+        |text: &str| has_mask(text) && (text.starts_with("arn:") || state.lifted().secrets().is_empty());
+    let can_be_read =
+        || state.stack().is_none() && schema::lookup(type_name).is_some_and(|schema| schema.provisionable());
+
+    let mut names = Vec::new();
+    for (name, value) in state.stored_attributes().and_then(Value::as_object).into_iter().flatten() {
+        if json::strings(value).any(is_needless)
+            && !schema::minted_secrets(type_name).contains(&name.as_str())
+            && can_be_read()
+        {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+/// Whether a value has an attribute that is [needlessly masked](needlessly_masked_attributes).
+pub fn uses_needless_mask(value: &Node, record: &Record) -> bool {
+    value.secrets().iter().filter_map(|secret| secret.minted.as_ref()).any(|source| {
+        let mut sources = record.resources().filter(|(_, state)| state.identifier() == source.identifier);
+        sources.any(|(_, state)| !needlessly_masked_attributes(state).is_empty())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn s25_only_values_that_may_be_equal_are_undecided() {
+        let table = [
+            ("arn:kms:us-east-1:key/a", "arn:kms:***:key/a", true),
+            ("arn:kms:{{resolve:secretsmanager:s}}:key/a", "arn:kms:***:key/a", true),
+            ("{{resolve:secretsmanager:s}}ucts", "products", true),
+            ("arn:kms:us-east-1:key/a", "arn:kms:***:key/b", false),
+            ("{{resolve:secretsmanager:s}}", "{{resolve:secretsmanager:t}}", false),
+            ("one", "two", false),
+            ("***", "***", false),
+        ];
+        for (one, other, is_undecided) in table {
+            let [one, other] = [one, other].map(|text| json!({ "A/B": [{ "C": text }] }));
+            for (before, desired) in [(&one, &other), (&other, &one)] {
+                let pointers = undecided_pointers(before, desired);
+                assert_eq!(pointers == ["/A~1B/0/C"], is_undecided, "{before} {desired}");
+                assert_eq!(
+                    &assume_same(before, desired, &pointers),
+                    if is_undecided { desired } else { before }
+                );
+            }
+        }
+    }
+}

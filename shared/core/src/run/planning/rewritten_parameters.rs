@@ -1,0 +1,102 @@
+//! Heals the previous values of parameters that a scrub of an earlier version of cdkd has rewritten to references.
+//!
+//! A condition compares the reference and not its value, so such a parameter could delete resources.
+
+use serde_json::Value;
+
+use super::stack::StackInputs;
+use crate::error::{Code, Error, Result};
+use crate::json;
+use crate::plan::masked::undecided_pointers;
+use crate::revision::Revision;
+use crate::secrets::pattern::Pattern;
+use crate::state::Record;
+use crate::template::parse_document;
+
+/// Returns the record with the original values of its parameters, or `None` if there is nothing to heal.
+///
+/// # Errors
+/// Returns `InvalidParameter` if a condition may depend on a value that nothing tells.
+pub fn heal(record: &Record, deployed: &Revision, inputs: &StackInputs) -> Result<Option<Record>> {
+    let given = &inputs.config.parameters;
+    let Some(mut deploy) = record.deploy() else { return Ok(None) };
+    if given.ignores_previous || given.restored.is_some() || !deploy.parameters.values().any(has_gaps) {
+        return Ok(None);
+    }
+
+    let body = inputs.documents().find(|(path, _)| path.is_empty());
+    let template = body.and_then(|(_, body)| parse_document(body).ok()).map(Value::from).unwrap_or_default();
+    for (name, value) in &mut deploy.parameters {
+        let is_declared_plain =
+            inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
+        let is_given = given.run.contains_key(name) || given.manifest.contains_key(name);
+        if is_declared_plain && !is_given && has_gaps(value) {
+            *value = original_value(name, value, deployed, &template)?;
+        }
+    }
+
+    let mut healed = record.clone();
+    healed.set_deploy(&deploy);
+    Ok(Some(healed))
+}
+
+fn has_gaps(value: &Value) -> bool {
+    json::strings(value).any(|text| Pattern::new(text).gaps() > 0)
+}
+
+fn original_value(name: &str, recorded: &Value, deployed: &Revision, template: &Value) -> Result<Value> {
+    // That scrub has left short words in the revision.
+    if let Some(value) = deployed.parameters.get(name).filter(|value| !has_gaps(value)) {
+        return Ok(value.clone());
+    }
+
+    // It has rewritten the deployed template too, so the app shows what stood in the same place.
+    let Some(before) = deployed.templates.get("") else { return Ok(recorded.clone()) };
+    let sections = [
+        (&before["Parameters"][name], &template["Parameters"][name]),
+        (&before["Conditions"], &template["Conditions"]),
+    ];
+    for (old, new) in sections {
+        for pointer in undecided_pointers(old, new) {
+            if old.pointer(&pointer) == Some(recorded)
+                && let Some(original) = new.pointer(&pointer)
+            {
+                return Ok(original.clone());
+            }
+        }
+    }
+
+    let compares_it = |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
+    if compares_it(before) && !compares_it(template) {
+        let message = format!(
+            "the previous value of parameter `{name}` may be masked, and a condition has depended on it"
+        );
+        let hint = format!("give its value once, with `--parameters STACK:{name}=VALUE`");
+        return Err(Error::new(Code::InvalidParameter, message).hint(hint));
+    }
+    Ok(recorded.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn s25_a_rewritten_parameter_never_turns_a_condition() {
+        let reference = json!("{{resolve:secretsmanager:settings:SecretString:stage::}}");
+        let template = |name: &str, value: &Value| json!({ "Conditions": { name: { "Fn::Equals": [{ "Ref": "Stage" }, value] } } });
+        let healed = |in_revision: &Value, app: &Value| {
+            let mut deployed = Revision::default();
+            deployed.parameters.insert("Stage".to_owned(), in_revision.clone());
+            deployed.templates.insert(String::new(), template("IsProd", in_revision));
+            original_value("Stage", &reference, &deployed, app).map_err(|error| error.code())
+        };
+
+        assert_eq!(healed(&json!("prod"), &template("IsProd", &json!("prod"))), Ok(json!("prod")));
+        assert_eq!(healed(&reference, &template("IsProd", &json!("prod-eu"))), Ok(json!("prod-eu")));
+        assert_eq!(healed(&reference, &template("IsProd", &reference)), Ok(reference.clone()));
+        assert_eq!(healed(&reference, &template("Renamed", &json!("prod-eu"))), Err(Code::InvalidParameter));
+    }
+}

@@ -1,0 +1,142 @@
+//! Decides by plaintexts whether two stored texts stand for the same value.
+
+use serde_json::Value;
+
+use super::pattern::Pattern;
+use super::redactor::is_name_key;
+use crate::json;
+use crate::value::{MASK, Piece, Text};
+
+/// A text in the properties of a resource, whose stored forms do not tell whether it changes.
+#[derive(Clone, Debug)]
+pub struct UndecidedValue {
+    /// The JSON pointer of the text in the properties.
+    pub pointer: String,
+    pub recorded: Text,
+    pub desired: Text,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Comparison {
+    Same,
+    Different,
+    Unknown,
+}
+
+impl UndecidedValue {
+    /// Compares live forms. `recorded` is missing if its secrets cannot be read, and `in_aws` is what [`Self::find_in`] has returned.
+    ///
+    /// A secret may have been rotated since the deploy, so AWS knows better than a reference what the resource has.
+    pub fn compare(&self, recorded: Option<&str>, desired: &str, in_aws: &[&Value]) -> Comparison {
+        let pattern = Pattern::new(&self.recorded.stored().unwrap_or_default());
+        let is_equal = recorded == Some(desired);
+        if pattern.gaps() == 0 {
+            return if is_equal { Comparison::Same } else { Comparison::Different };
+        }
+        if !pattern.matches(desired) {
+            return Comparison::Different;
+        }
+
+        let aws_has = |test: &dyn Fn(&str) -> bool| {
+            in_aws
+                .iter()
+                .filter_map(|value| json::scalar(value).map(zeroize::Zeroizing::new))
+                .any(|text| test(&text))
+        };
+        if !is_equal && aws_has(&|text| Some(text) == recorded) {
+            return Comparison::Different;
+        }
+        // AWS returns some names in lower case, and some ids as ARNs.
+        let is_respelled = |text: &str| {
+            text.eq_ignore_ascii_case(desired) || text.starts_with("arn:") && text.ends_with(desired)
+        };
+        if aws_has(&|text| text == desired || is_equal && is_respelled(text)) {
+            return Comparison::Same;
+        }
+
+        match (is_equal, aws_has(&|text| pattern.matches(text))) {
+            (true, false) => Comparison::Same,
+            (false, true) => Comparison::Different,
+            _ => Comparison::Unknown,
+        }
+    }
+
+    /// Returns what a model of AWS has in the place of the text. `properties` are the desired ones. AWS may reorder a list, so
+    /// each item counts unless it has another name.
+    pub fn find_in<'m>(&self, model: &'m Value, properties: &Value) -> Vec<&'m Value> {
+        let mut found = vec![model];
+        let mut own = properties;
+        for segment in json::segments(&self.pointer) {
+            if let (true, Ok(index)) = (own.is_array(), segment.parse::<usize>()) {
+                own = &own[index];
+                found = found
+                    .into_iter()
+                    .flat_map(json::listed)
+                    .filter(|item| !has_other_name(item, own))
+                    .collect();
+            } else {
+                own = &own[&segment];
+                found = found.into_iter().filter_map(|value| value.get(&segment)).collect();
+            }
+        }
+        found
+    }
+}
+
+/// Whether a text has a mask of which nothing says what it stands for.
+pub fn has_bare_mask(text: &Text) -> bool {
+    text.pieces().iter().any(|piece| matches!(piece, Piece::Plain(plain) if plain.contains(MASK)))
+}
+
+fn has_other_name(item: &Value, own: &Value) -> bool {
+    let mut members = own.as_object().into_iter().flatten();
+    members.find(|(key, _)| is_name_key(key)).is_some_and(|(key, name)| item[key] != *name)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Comparison::{Different, Same, Unknown};
+    use super::*;
+    use crate::secrets::dynamic_reference::stored_pieces;
+
+    fn undecided(pointer: &str, recorded: &str) -> UndecidedValue {
+        UndecidedValue {
+            pointer: pointer.to_owned(),
+            recorded: stored_pieces(recorded),
+            desired: Text::default(),
+        }
+    }
+
+    #[test]
+    fn s25_aws_knows_better_than_a_secret_what_was_deployed() {
+        let value = undecided("/User", "db_{{resolve:secretsmanager:s}}");
+        let table = [
+            (Some("db_a"), Some("db_a"), Same),
+            (Some("db_a"), Some("DB_A"), Same),
+            (Some("db_a"), None, Same),
+            (Some("db_rotated"), Some("db_a"), Same),
+            (None, Some("db_a"), Same),
+            (Some("db_b"), Some("db_b"), Different),
+            (None, Some("db_b"), Different),
+            (Some("db_a"), Some("db_earlier"), Unknown),
+            (Some("db_rotated"), None, Unknown),
+            (None, None, Unknown),
+        ];
+        for (recorded, in_aws, expected) in table {
+            assert_eq!(
+                value.compare(recorded, "db_a", &[&json!(in_aws)]),
+                expected,
+                "{recorded:?} {in_aws:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_item_of_a_list_is_found_by_its_name() {
+        let properties = json!({ "Env": [{ "Name": "A", "Value": "2" }] });
+        let model = json!({ "Env": [{ "Name": "B", "Value": "2" }, { "Name": "A", "Value": "1" }] });
+        assert_eq!(undecided("/Env/0/Value", "***").find_in(&model, &properties), ["1"]);
+    }
+}
