@@ -1740,6 +1740,11 @@ Resources:
                 Effect: Allow
                 Action: ssm:PutParameter
                 Resource: !Sub "arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/cdkd/noecho/*"
+              # Keeps the attributes that may not be in a record, and that nobody could ask for again.
+              - Sid: AttributeStores
+                Effect: Allow
+                Action: [secretsmanager:CreateSecret, secretsmanager:PutSecretValue, secretsmanager:DeleteSecret]
+                Resource: !Sub "arn:${AWS::Partition}:secretsmanager:*:${AWS::AccountId}:secret:cdkd-attributes/*"
               # An alarm interrupts an apply. Composite alarms can be read only with a permission for all resources.
               - Sid: Alarms
                 Effect: Allow

@@ -15,10 +15,12 @@ use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
 use cdkd_core::name::{Account, Region};
 use cdkd_core::protocol::call::is_refused_as_too_many;
-use cdkd_core::provider::{Address, Progress, ProviderKind, ProviderResult, Status};
+use cdkd_core::provider::{Address, Progress, ProviderKind, ProviderResult, Sent, Status};
+use cdkd_core::secrets::attribute_store;
 use cdkd_core::secrets::comparison::{Comparison, UndecidedValue, has_bare_mask};
+use cdkd_core::secrets::redactor::SecretFlow;
 use cdkd_core::services;
-use cdkd_core::state::Record;
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::value::Node;
 use serde_json::Value;
 
@@ -98,18 +100,57 @@ impl<'s> Context<'s> {
     pub async fn request(
         &self,
         rate: &str,
+        call: Option<Sent<'_>>,
         request: impl Future<Output = ProviderResult<Progress>>,
     ) -> ProviderResult<Progress> {
         let sent = settings::now();
         let response = request.await;
         self.note_rate(rate, sent, &response);
-        self.secrets.gated(response, |progress| self.secrets.progress(progress))
+        self.secrets.gated(response, |progress| self.masked(progress, call))
+    }
+
+    /// Masks the secrets in the message and the model of a response. A model that cannot be masked is left out, and read later.
+    pub fn masked(&self, mut progress: Progress, call: Option<Sent<'_>>) -> Progress {
+        if let Some(model) = progress.model.take()
+            && let Some(call) = call
+            && !self.secrets.has_unreadable_secret()
+        {
+            progress.model =
+                Some(self.masked_model(model, Address::from_call(call, progress.identifier.as_deref())));
+        }
+        self.secrets.status(progress)
+    }
+
+    /// Returns the model of a resource as it may be kept.
+    pub fn masked_model(&self, model: Value, address: Address<'_>) -> Value {
+        if self.secrets.is_empty() {
+            return model;
+        }
+        self.secrets.model(&model, address.type_name, &self.flow(address))
+    }
+
+    pub fn flow(&self, address: Address<'_>) -> SecretFlow {
+        address.secret_flow(self.account(), &self.session.key, &self.record.borrow())
+    }
+
+    /// Returns the name of the attribute store that a resource has, or gets if it needs one.
+    pub fn attribute_store(&self, address: Address<'_>) -> String {
+        if let Some(name) = address.state.and_then(ResourceState::attribute_store) {
+            return name.to_owned();
+        }
+        let call = address.call.map(|call| call.client_token.as_str()).or_else(|| address.state?.response());
+        attribute_store::name(&format!(
+            "{} {} {}",
+            self.session.key,
+            address.identifier,
+            call.unwrap_or(&self.session.nonce)
+        ))
     }
 
     /// Reads a resource itself, and masks its secrets.
     pub async fn read(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let response = self.read_unmasked(address).await;
-        self.secrets.gated(response, |model| model.map(|model| self.secrets.model(&model, address.type_name)))
+        self.secrets.gated(response, |model| model.map(|model| self.masked_model(model, address)))
     }
 
     /// See [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).

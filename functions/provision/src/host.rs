@@ -25,7 +25,7 @@ use cdkd_core::template::Lookups;
 use cdkd_core::template::macros::Confirmation;
 use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::context::{Context, rate};
 use crate::exports::Exports;
@@ -161,6 +161,31 @@ impl Host for AwsHost<'_> {
         values: &'a [UndecidedValue],
     ) -> Pending<'a, Result<Vec<Comparison>>> {
         Box::pin(self.context.compare_live_forms(address, desired, values))
+    }
+
+    fn conceal_attributes<'a>(
+        &'a self,
+        state: &'a ResourceState,
+        attributes: &'a Node,
+    ) -> Pending<'a, Result<Option<Map<String, Value>>>> {
+        Box::pin(async move {
+            let address = Address {
+                type_name: state.resource_type(),
+                identifier: state.physical_id(),
+                state: Some(state),
+                call: None,
+            };
+            let store = self.context.attribute_store(address);
+            self.context
+                .secrets
+                .reader
+                .conceal_attributes(attributes, &self.context.flow(address), &store)
+                .await
+        })
+    }
+
+    fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>> {
+        Box::pin(self.context.secrets.reader.delete_attribute_store(name))
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {

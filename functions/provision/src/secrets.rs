@@ -9,6 +9,7 @@ use cdkd_core::plan::masked_but_for_marks;
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, identifiers};
 use cdkd_core::resource_types::facts;
 use cdkd_core::secrets::placeholders;
+use cdkd_core::secrets::redactor::SecretFlow;
 use cdkd_core::state::ResourceState;
 use cdkd_core::value::Node;
 use cdkd_core::{Kind, Result, schema};
@@ -30,7 +31,12 @@ impl Secrets {
         Self { reader, blind: Cell::new(false), blind_for: RefCell::default() }
     }
 
-    fn has_unreadable_secret(&self) -> bool {
+    /// Whether the invocation has met no secret so far.
+    pub fn is_empty(&self) -> bool {
+        self.reader.is_empty() && !self.has_unreadable_secret()
+    }
+
+    pub fn has_unreadable_secret(&self) -> bool {
         self.blind.get() || !self.blind_for.borrow().is_empty()
     }
 
@@ -118,21 +124,19 @@ impl Secrets {
         progress
     }
 
-    /// Masks the secrets in the message and the model of a request. A model that cannot be masked is left out, and read later.
-    pub fn progress(&self, mut progress: Progress) -> Progress {
-        progress.model = if self.has_unreadable_secret() {
-            None
-        } else {
-            progress.model.map(|model| self.model(&model, ""))
-        };
-        self.status(progress)
+    /// Returns the data of a handler as it may be kept. It responds only once, so the secrets in it go to an attribute store.
+    pub async fn data(&self, data: Value, flow: &SecretFlow, store: &str) -> Result<Value> {
+        if self.blind.get() && !flow.given.is_empty() {
+            return Ok(self.model(&data, "", flow));
+        }
+        self.reader.conceal_data(data, flow, store).await
     }
 
     /// Returns a model as it may be kept. Secrets in it are masked, and are read again when they are needed.
-    pub fn model(&self, model: &Value, type_name: &str) -> Value {
+    pub fn model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
         let on_record = self.blind_for.borrow().get(type_name).cloned().unwrap_or_default();
-        if !self.blind.get() && on_record.is_empty() {
-            return self.reader.redact(|redactor| redactor.value(model, None));
+        if flow.given.is_empty() || !self.blind.get() && on_record.is_empty() {
+            return self.reader.redactor_for(flow).value(model, None);
         }
         // Nobody knows which secrets were sent. Properties that name the resource never contain one.
         let schema = schema::lookup(type_name).unwrap_or_default();

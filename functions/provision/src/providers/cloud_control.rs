@@ -10,6 +10,17 @@ use crate::context::{Context, READS, rate};
 
 pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
 
+impl CloudControlProvider<'_> {
+    async fn progress(
+        &self,
+        call: Option<Sent<'_>>,
+        request_token: &str,
+    ) -> Result<ProviderResult<Progress>> {
+        self.0.wait_for_turn(READS).await;
+        Ok(self.0.request(READS, call, Box::pin(self.0.cloud.status(request_token))).await)
+    }
+}
+
 impl Provider for CloudControlProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
@@ -24,15 +35,23 @@ impl Provider for CloudControlProvider<'_> {
                     Operation::Delete => cloud.delete(type_name, identifier, client_token).await,
                 }
             };
-            Ok(self.0.request(rate(ProviderKind::CloudControl, type_name), Box::pin(request)).await)
+            Ok(self
+                .0
+                .request(rate(ProviderKind::CloudControl, type_name), Some(call), Box::pin(request))
+                .await)
         })
     }
 
+    fn follow<'a>(
+        &'a self,
+        call: Sent<'a>,
+        request_token: &'a str,
+    ) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        Box::pin(self.progress(Some(call), request_token))
+    }
+
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(async move {
-            self.0.wait_for_turn(READS).await;
-            Ok(self.0.request(READS, Box::pin(self.0.cloud.status(request_token))).await)
-        })
+        Box::pin(self.progress(None, request_token))
     }
 
     fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
@@ -51,7 +70,7 @@ impl Provider for CloudControlProvider<'_> {
         Box::pin(async move {
             let Context { cloud, secrets, .. } = self.0;
             let response = cloud.delete_since(address.type_name, address.identifier, since).await;
-            secrets.gated(response, |found| found.map(|found| secrets.progress(found)))
+            secrets.gated(response, |found| found.map(|found| self.0.masked(found, None)))
         })
     }
 }

@@ -8,6 +8,7 @@ use cdkd_aws::providers::custom;
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
+use cdkd_core::services::Operation;
 use cdkd_core::state::tree::parts;
 use serde_json::Value;
 
@@ -27,19 +28,41 @@ impl<'s> CustomProvider<'s> {
     }
 
     /// Masks the secrets in a response. Once it is complete, it is remembered, so that it can be deleted.
-    fn masked(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
+    async fn masked(
+        &self,
+        call: Option<Sent<'_>>,
+        response: ProviderResult<Progress>,
+    ) -> Result<ProviderResult<Progress>> {
         let secrets = &self.context.secrets;
-        secrets.gated(response, |mut progress| {
-            if progress.status != Status::InProgress
-                && let Some(key) = custom::key_of(&progress.request_token)
-            {
-                let client_token = key.rsplit('/').next().unwrap_or_default();
-                self.responses.borrow_mut().insert(client_token.to_owned(), key.to_owned());
-            }
-            // A handler answers only once, so its model is never left out.
-            progress.model = progress.model.map(|model| secrets.model(&model, ""));
-            secrets.status(progress)
-        })
+        let mut progress = match secrets.gated(response, |progress| secrets.status(progress)) {
+            Ok(progress) => progress,
+            refused => return Ok(refused),
+        };
+
+        if progress.status != Status::InProgress
+            && let Some(key) = custom::key_of(&progress.request_token)
+        {
+            let client_token = key.rsplit('/').next().unwrap_or_default();
+            self.responses.borrow_mut().insert(client_token.to_owned(), key.to_owned());
+        }
+
+        if let Some(data) = progress.model.take()
+            && let Some(call) = call.filter(|call| call.intent.operation != Operation::Delete)
+        {
+            let address = Address::from_call(call, progress.identifier.as_deref());
+            let store = self.context.attribute_store(address);
+            progress.model = Some(secrets.data(data, &self.context.flow(address), &store).await?);
+        }
+        Ok(Ok(progress))
+    }
+
+    async fn progress(
+        &self,
+        call: Option<Sent<'_>>,
+        request_token: &str,
+    ) -> Result<ProviderResult<Progress>> {
+        let response = self.handlers.handler_response(request_token, &self.context.session.run).await?;
+        self.masked(call, response).await
     }
 
     /// Returns the `AWS::StackId` of the stack that contains a resource.
@@ -56,19 +79,24 @@ impl Provider for CustomProvider<'_> {
         Box::pin(async move {
             let Context { session, secrets, .. } = self.context;
             let stack_id = self.stack_id(&call.intent.logical_id);
-            Ok(self.masked(
-                self.handlers
-                    .ask(&secrets.reader, call.intent, &session.run, &stack_id, &session.key.region)
-                    .await?,
-            ))
+            let response = self
+                .handlers
+                .ask(&secrets.reader, call.intent, &session.run, &stack_id, &session.key.region)
+                .await?;
+            self.masked(Some(call), response).await
         })
     }
 
+    fn follow<'a>(
+        &'a self,
+        call: Sent<'a>,
+        request_token: &'a str,
+    ) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        Box::pin(self.progress(Some(call), request_token))
+    }
+
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(async move {
-            let run = &self.context.session.run;
-            Ok(self.masked(self.handlers.handler_response(request_token, run).await?))
-        })
+        Box::pin(self.progress(None, request_token))
     }
 
     fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {

@@ -40,14 +40,13 @@ impl Provider for ServiceProvider<'_> {
                     services
                         .begin_delete(task.region, type_name, identifier, snapshot, &body[WITH_OPTIONS])
                         .await
-                } else if let Some(schedule) = schedule(Address { type_name, identifier, state: call.state })
-                {
+                } else if let Some(schedule) = schedule(Address::from_call(call, Some(identifier))) {
                     cloud.delete_schedule(&schedule).await
                 } else {
                     services.carry_out(&task).await
                 }
             };
-            Ok(self.0.request(rate(ProviderKind::Service, type_name), Box::pin(request)).await)
+            Ok(self.0.request(rate(ProviderKind::Service, type_name), Some(call), Box::pin(request)).await)
         })
     }
 
@@ -69,7 +68,7 @@ impl Provider for ServiceProvider<'_> {
                 ..call.task(&states, self.0.account(), self.0.region())
             };
             let response = services.carry_out(&task).await;
-            Ok(secrets.gated(response, |progress| secrets.progress(progress)))
+            Ok(secrets.gated(response, |progress| self.0.masked(progress, Some(call))))
         })
     }
 
@@ -78,7 +77,7 @@ impl Provider for ServiceProvider<'_> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
             let response = services.follow_delete(&session.key.region, request_token).await;
-            Ok(secrets.gated(response, |progress| secrets.progress(progress)))
+            Ok(secrets.gated(response, |progress| self.0.masked(progress, None)))
         })
     }
 

@@ -48,21 +48,20 @@ impl Provider for StackProvider<'_> {
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.note_wait(type_name, &desired, request_token).await;
             }
-            Ok(self.complete(response).await)
+            Ok(self.complete(Some(call), response).await)
         })
     }
 
+    fn follow<'a>(
+        &'a self,
+        call: Sent<'a>,
+        request_token: &'a str,
+    ) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        Box::pin(self.progress(Some(call), request_token))
+    }
+
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(async move {
-            let response = match Call::parse(request_token) {
-                Some(call) => self.remaining(call.address).follow(call).await,
-                None => self.stacks().follow(request_token).await,
-            };
-            if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
-                self.waiting.borrow_mut().remove(request_token);
-            }
-            Ok(self.complete(response).await)
-        })
+        Box::pin(self.progress(None, request_token))
     }
 
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
@@ -141,12 +140,31 @@ impl<'s> StackProvider<'s> {
         RemainingResource { stacks: self.stacks(), address, turn: &self.turn }
     }
 
+    async fn progress(
+        &self,
+        call: Option<Sent<'_>>,
+        request_token: &str,
+    ) -> Result<ProviderResult<Progress>> {
+        let response = match Call::parse(request_token) {
+            Some(call) => self.remaining(call.address).follow(call).await,
+            None => self.stacks().follow(request_token).await,
+        };
+        if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
+            self.waiting.borrow_mut().remove(request_token);
+        }
+        Ok(self.complete(call, response).await)
+    }
+
     /// Completes a response, and masks the secrets in its message. CloudFormation never shows those to which a template
     /// refers.
-    async fn complete(&self, response: ProviderResult<Progress>) -> ProviderResult<Progress> {
-        let response = match response {
-            Ok(progress) => self.with_attributes(progress).await,
-            refused => refused,
+    async fn complete(
+        &self,
+        call: Option<Sent<'_>>,
+        response: ProviderResult<Progress>,
+    ) -> ProviderResult<Progress> {
+        let response = match (response, call) {
+            (Ok(progress), Some(call)) => self.with_attributes(call, progress).await,
+            (response, _) => response,
         };
         self.context.secrets.gated(response, |progress| self.context.secrets.status(progress))
     }
@@ -297,7 +315,7 @@ impl<'s> StackProvider<'s> {
     }
 
     /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
-    async fn with_attributes(&self, mut progress: Progress) -> ProviderResult<Progress> {
+    async fn with_attributes(&self, call: Sent<'_>, mut progress: Progress) -> ProviderResult<Progress> {
         let type_name = progress.request_token.split('|').nth(2).unwrap_or_default();
         let reported = progress.model.as_mut().and_then(Value::as_object_mut);
         if progress.status == Status::Success
@@ -312,7 +330,7 @@ impl<'s> StackProvider<'s> {
                 Err(refused) if refused.may_pass() => return Err(refused),
                 response => response.ok().flatten().unwrap_or_default(),
             };
-            let model = self.context.secrets.model(&model, type_name);
+            let model = self.context.masked_model(model, Address::from_call(call, Some(&reference)));
             let mut read = attributes(&schema, &model);
             // Nobody reads such a resource later, when a template asks for one of these.
             let more = schema.more_attributes.iter();

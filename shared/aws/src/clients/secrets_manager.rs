@@ -1,4 +1,4 @@
-//! Reads secrets from Secrets Manager, which takes three actions.
+//! The few actions of Secrets Manager that cdkd needs.
 //!
 //! Source: AWS Secrets Manager API Reference.
 
@@ -57,7 +57,7 @@ impl SecretsManager {
         Self { config: super::retrying(config, region), region: region.clone() }
     }
 
-    async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {
+    pub async fn call<T: DeserializeOwned>(&self, action: &str, input: &Value) -> Result<T, Failure> {
         let action = format!("secretsmanager.{action}");
         let output = cdkd_http::json(&self.config, &self.region, "secretsmanager", &action, input).await?;
         serde_json::from_value(output).map_err(|_| Failure::unreadable())

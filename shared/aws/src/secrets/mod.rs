@@ -8,6 +8,7 @@
 //! Sources: AWS Secrets Manager API Reference, `GetSecretValue`; AWS Systems Manager API Reference,
 //! `GetParameter`.
 
+mod attribute_store;
 mod comparison;
 pub(crate) mod no_echo;
 pub mod plaintext;
@@ -21,7 +22,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region};
 use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
 use cdkd_core::secrets::dynamic_reference;
-use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
+use cdkd_core::secrets::redactor::{KnownSecret, Redactor, SecretFlow};
 use cdkd_core::secrets::reference::{self, Reference};
 use cdkd_core::state::Record;
 use cdkd_core::template::{Lookup, LookupResult, Lookups};
@@ -328,6 +329,20 @@ impl SecretReader {
 
     /// Lends all plaintexts to a [`Redactor`] for the time of `use_redactor`.
     pub fn redact<T>(&self, use_redactor: impl FnOnce(&Redactor) -> T) -> T {
+        self.lend(|secrets| use_redactor(&Redactor::new(secrets.iter().copied())))
+    }
+
+    /// Returns a redactor with the plaintexts that can have reached one resource.
+    pub fn redactor_for(&self, flow: &SecretFlow) -> Redactor {
+        self.lend(|secrets| Redactor::for_resource(secrets, flow))
+    }
+
+    /// Whether no secret has been read so far.
+    pub fn is_empty(&self) -> bool {
+        self.known.borrow().is_empty()
+    }
+
+    fn lend<T>(&self, use_secrets: impl FnOnce(&[KnownSecret<'_>]) -> T) -> T {
         let known = self.known.borrow();
         let whole = self.whole.borrow();
         // AWS may repeat a whole secret even if only one of its keys was sent.
@@ -346,7 +361,7 @@ impl SecretReader {
             .chain(
                 other.iter().map(|(secret, fetched)| KnownSecret { plain: fetched.plain.reveal(), secret }),
             );
-        use_redactor(&Redactor::new(needles))
+        use_secrets(&needles.collect::<Vec<_>>())
     }
 }
 

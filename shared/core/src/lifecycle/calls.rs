@@ -10,7 +10,7 @@ use crate::error::{DIAGNOSIS, Result};
 use crate::plan;
 use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
-use crate::protocol::journal::{Entry, Journal};
+use crate::protocol::journal::{Entry, Journal, Outcome};
 use crate::protocol::migration::provider_of_open_call;
 use crate::protocol::stabilization::{Stabilization, stabilization_of};
 use crate::protocol::step::{Effect, Machine, Next, Reply, out_of_step};
@@ -259,11 +259,12 @@ impl Engine<'_> {
                 return provider.follow(call, &request_token).await.map(Reply::ProviderResult);
             }
             Effect::FindDelete { ref type_name, ref identifier, since } => {
-                let address = Address { type_name, identifier, state };
+                let address = Address { type_name, identifier, state, call: None };
                 return Ok(Reply::Found(provider.find_delete(address, since).await));
             }
             Effect::ReadModel { ref type_name, ref identifier } => {
-                return Ok(Reply::Model(provider.read(Address { type_name, identifier, state }).await));
+                let call = running.journal.open.first().map(|open| &open.intent);
+                return Ok(Reply::Model(provider.read(Address { type_name, identifier, state, call }).await));
             }
             Effect::Discard(left) => {
                 let end =
@@ -311,6 +312,13 @@ impl Engine<'_> {
         if !Safeguard::UndoFailedUpdates.is_on() {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
+        // The store goes before the outcome is written, because nobody would know of it afterwards.
+        if let Some(Entry::Outcome { outcome: Outcome::Done { .. }, .. }) = entries.first()
+            && running.journal.open.first().is_some_and(|open| open.intent.operation == Operation::Delete)
+            && let Some(state) = &running.state
+        {
+            self.delete_attribute_store(state).await?;
+        }
         // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
         // gets the same response. Only a handler would be asked to answer elsewhere.
         if matches!(entries[..], [Entry::Accepted { .. }]) && !running.provider.responds_by_callback() {
@@ -347,7 +355,7 @@ impl Engine<'_> {
         identifier: &str,
     ) -> Result<Option<Value>> {
         let provider = self.host.provider(choose(Subject::Existing(state)));
-        self.ask(|| provider.read(Address { type_name, identifier, state: Some(state) })).await
+        self.ask(|| provider.read(Address { type_name, identifier, state: Some(state), call: None })).await
     }
 
     /// Reads a resource on record, and masks its secrets. Returns `None` if it does not exist.

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
@@ -75,6 +75,16 @@ pub trait Host {
         desired: &'a Value,
         values: &'a [UndecidedValue],
     ) -> Pending<'a, Result<Vec<Comparison>>>;
+
+    /// Returns attributes as they go on record if a handler responds with them. Returns `None` if their secrets cannot be read.
+    fn conceal_attributes<'a>(
+        &'a self,
+        state: &'a ResourceState,
+        attributes: &'a Node,
+    ) -> Pending<'a, Result<Option<Map<String, Value>>>>;
+
+    /// Deletes an [attribute store](crate::secrets::attribute_store), unless it is gone.
+    fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>>;
 
     /// Returns the properties whose secrets can still be read.
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::apply::Deploy;
-use super::engine::{Engine, put};
+use super::engine::{Engine, all_recorded, put};
 use super::target::Target;
 use crate::error::{Code, Error, Result};
-use crate::plan::masked::{assume_same, name_values, needlessly_masked_attributes, undecided_pointers};
+use crate::plan::masked::{
+    assume_same, attributes_from_users, name_values, needlessly_masked_attributes, undecided_pointers,
+};
 use crate::plan::snapshots::{self, Capture};
 use crate::plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::provider::{Address, Subject, choose};
@@ -34,7 +36,12 @@ impl Deploy<'_> {
         }
 
         let identifier = engine.identifier(&state);
-        let address = Address { type_name: target.type_name(), identifier: &identifier, state: Some(&state) };
+        let address = Address {
+            type_name: target.type_name(),
+            identifier: &identifier,
+            state: Some(&state),
+            call: None,
+        };
         let can_read = choose(Subject::Existing(&state)).can_import();
         let comparisons =
             engine.host.compare_live_forms(can_read.then_some(address), &target.desired, &values).await?;
@@ -98,8 +105,33 @@ impl Engine<'_> {
         let ids: Vec<String> = self.record().ids().map(str::to_owned).collect();
         for id in ids {
             self.read_masked_attributes(&id).await?;
+            self.restore_masked_attributes(&id).await?;
         }
         Ok(())
+    }
+
+    async fn restore_masked_attributes(&self, logical_id: &str) -> Result<()> {
+        let restored = attributes_from_users(logical_id, &self.record());
+        let Some(restored) = restored else { return Ok(()) };
+        let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+
+        if let Some(attributes) = self.host.conceal_attributes(&state, &restored).await? {
+            state.set_own_attributes(attributes);
+            self.change(vec![put(logical_id, state)]).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the attribute store of a resource that is about to leave the record. A replacement has the same one, and then it stays.
+    pub(super) async fn delete_attribute_store(&self, state: &ResourceState) -> Result<()> {
+        let Some(store) = state.attribute_store() else { return Ok(()) };
+        let owners = all_recorded(&self.record())
+            .into_iter()
+            .filter(|other| other.state.attribute_store() == Some(store));
+        if owners.count() > 1 {
+            return Ok(());
+        }
+        self.host.delete_attribute_store(store).await
     }
 
     async fn read_masked_attributes(&self, logical_id: &str) -> Result<()> {

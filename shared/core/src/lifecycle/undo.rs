@@ -378,6 +378,7 @@ impl Engine<'_> {
             state.change_own(|own| {
                 own.parts.clone_from(&now.own().parts);
                 own.residue.clone_from(&now.own().residue);
+                own.attribute_store.clone_from(&now.own().attribute_store);
                 own.stack.clone_from(&now.own().stack);
             });
             if choose(Subject::Existing(&now)).is_opaque() {

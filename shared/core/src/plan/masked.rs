@@ -2,10 +2,14 @@
 //!
 //! A plan reads no secrets. It shows such a value as an update, and the apply compares the live forms before it calls anything.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use crate::json;
 use crate::schema;
+use crate::secrets::attribute_store;
+use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
 use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
@@ -47,7 +51,7 @@ fn may_be_same(old: &str, new: &str) -> bool {
     let new_pattern = Pattern::new(new);
 
     // Another reference in the place of one is an edit, as it is for CloudFormation.
-    let is_hidden_by_cdkd = |text: &str| text.contains(MASK);
+    let is_hidden_by_cdkd = |text: &str| text.contains(MASK) || attribute_store::named_in(text).is_some();
     if old_pattern.gaps() == new_pattern.gaps() && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new) {
         return false;
     }
@@ -104,6 +108,46 @@ pub fn uses_needless_mask(value: &Node, record: &Record) -> bool {
         let mut sources = record.resources().filter(|(_, state)| state.identifier() == source.identifier);
         sources.any(|(_, state)| !needlessly_masked_attributes(state).is_empty())
     })
+}
+
+/// Returns the attributes of a custom resource, if the record tells what some of their masks stand for. An earlier scrub has masked
+/// what matched by chance, and has left the value or a reference in the properties and outputs that use it.
+pub fn attributes_from_users(logical_id: &str, record: &Record) -> Option<Node> {
+    let state = record.view(logical_id).filter(|state| schema::is_custom(state.resource_type()))?;
+    let attributes = state.stored_attributes()?;
+    if !json::strings(attributes).any(has_mask) {
+        return None;
+    }
+
+    let users = record.resources().filter(|(_, user)| user.dependency_ids().any(|id| id == logical_id));
+    let uses: Value =
+        users.map(|(_, user)| user.properties().clone()).chain([record.outputs().into()]).collect();
+    let restored = restore_masks(attributes, &uses);
+    (restored.preview() != *attributes).then_some(restored)
+}
+
+fn restore_masks(attribute: &Value, uses: &Value) -> Node {
+    match attribute {
+        Value::Array(items) => Node::List(items.iter().map(|item| restore_masks(item, uses)).collect()),
+        Value::Object(members) => Node::Map(
+            members.iter().map(|(key, member)| (key.clone(), restore_masks(member, uses))).collect(),
+        ),
+        Value::String(text) if has_mask(text) && Pattern::new(text).has_text() => {
+            let pattern = Pattern::new(text);
+            let found =
+                json::strings(uses).flat_map(|used| pattern.find_in(used)).filter(|found| !has_mask(found));
+            let (plain, rewritten): (BTreeSet<&str>, BTreeSet<&str>) =
+                found.partition(|found| Pattern::new(found).gaps() == 0);
+
+            // A reference may have been rotated since, so a plain text is better. Two candidates tell nothing.
+            let candidates = Vec::from_iter(if plain.is_empty() { rewritten } else { plain });
+            match candidates[..] {
+                [only] => Node::Text(stored_pieces(only)),
+                _ => Node::literal(attribute),
+            }
+        }
+        other => Node::literal(other),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::provider::single_resource_stack;
 use crate::provider::tool_identifier;
 use crate::resource_types::facts;
 use crate::schema::{self, ADDED_LATER, names_of_attributes};
-use crate::secrets::placeholders::{self};
+use crate::secrets::{attribute_store, placeholders};
 use crate::state::{Record, ResourceState};
 use crate::template::Resources;
 use crate::value::{GeneratedSecret, MASK, Node, Piece, Reason, Secret, Text};
@@ -168,6 +168,9 @@ pub fn unread_attributes(record: &Record, error: &Error) -> Vec<(String, String)
 fn seen(value: &Value, type_name: &str, identifier: &str, attribute: &str) -> Node {
     let below = |item: &Value, key: &str| seen(item, type_name, identifier, &format!("{attribute}.{key}"));
     match value {
+        Value::String(text) if attribute_store::named_in(text).is_some() => {
+            Node::Text(attribute_store::pieces(text))
+        }
         Value::String(text) if text.contains(MASK) => {
             let minted = GeneratedSecret {
                 type_name: type_name.to_owned(),

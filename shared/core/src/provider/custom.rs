@@ -7,6 +7,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
+use crate::secrets::attribute_store::is_kept;
 use crate::state::ResourceState;
 use crate::value::{Node, Piece, Secret, Text};
 
@@ -42,7 +43,7 @@ fn with_references(text: &Text) -> Text {
     let mut out = Text::default();
     for piece in text.pieces() {
         out.push(match piece {
-            Piece::Secret(secret) if *secret == Secret::own(secret.token.as_str()) => {
+            Piece::Secret(secret) if *secret == Secret::own(secret.token.as_str()) && !is_kept(secret) => {
                 Piece::Plain(secret.token.clone())
             }
             other => other.clone(),

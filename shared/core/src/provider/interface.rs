@@ -26,6 +26,16 @@ pub struct Address<'a> {
     pub identifier: &'a str,
     /// Its state, for types whose identifier does not say everything.
     pub state: Option<&'a ResourceState>,
+    /// The call that is changing it. Its secrets are not on record yet.
+    pub call: Option<&'a Intent>,
+}
+
+impl<'a> Address<'a> {
+    /// Returns the resource that a call changes. Only the response to a create may tell its `identifier`.
+    pub fn from_call(call: Sent<'a>, identifier: Option<&'a str>) -> Self {
+        let identifier = identifier.or(call.intent.identifier.as_deref()).unwrap_or_default();
+        Self { type_name: &call.intent.type_name, identifier, state: call.state, call: Some(call.intent) }
+    }
 }
 
 /// One way to change resources. Secrets are masked in all of its responses.

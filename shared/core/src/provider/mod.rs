@@ -11,6 +11,7 @@ mod identifiers;
 mod interface;
 mod request;
 mod response;
+mod secret_flow;
 pub mod single_resource_stack;
 
 pub use capabilities::ProviderKind;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::schema::{PropertyPath, TypeSchema};
+use crate::secrets::chance::is_common;
 use crate::secrets::redactor::{Found, Redactor};
 use crate::value::{MASK, Node, Piece, Secret, Text};
 
@@ -112,7 +113,7 @@ impl<'c> Cleaner<'c> {
     pub fn name(&mut self, name: &str, why: Obstacle) {
         for found in self.redactor.find(name) {
             if let Some(secret) = self.secret_of(&found)
-                && !is_common(name.get(found.range.clone()))
+                && !is_common(name.get(found.range.clone()).unwrap_or_default())
             {
                 self.found(&secret, found.numbers, Some(why));
             }
@@ -314,7 +315,7 @@ impl<'c> Cleaner<'c> {
             let stays = match field {
                 // A template may have such a word by chance. A reference in its place would be a change that nobody has
                 // made.
-                Field::Property(_) | Field::Written if is_common(part) => continue,
+                Field::Property(_) | Field::Written if is_common(part.unwrap_or_default()) => continue,
                 Field::Property(schema) if self.is_create_only(schema) => Some(Obstacle::CreateOnly),
                 _ => None,
             };
@@ -353,17 +354,4 @@ enum Part<'t> {
         part: &'t str,
         number: Option<usize>,
     },
-}
-
-/// Whether a plaintext is a mere word or number, such as `postgres` or `5432`, which stands in many places by chance. One that
-/// is long or has mixed cases is none, because passwords are generated like that.
-fn is_common(text: Option<&str>) -> bool {
-    const LONGEST: usize = 15;
-    let Some(text) = text.map(str::as_bytes) else { return true };
-    let is_word = match text {
-        [first, rest @ ..] => first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase),
-        [] => true,
-    };
-    text.len() <= LONGEST
-        && (is_word || text.iter().all(u8::is_ascii_uppercase) || text.iter().all(u8::is_ascii_digit))
 }

@@ -7,6 +7,8 @@
 //! This module does not read secrets. `cdkd_aws::secrets` does, and lends the plaintexts to the [`redactor`].
 //! `Secrets::live` of the function `provision` puts them into the body of a call.
 
+pub mod attribute_store;
+pub mod chance;
 pub mod comparison;
 pub mod dynamic_reference;
 mod forms;

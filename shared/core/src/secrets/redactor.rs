@@ -10,6 +10,8 @@ use std::ops::Range;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
+use super::attribute_store::is_kept;
+use super::chance::{KnownTexts, is_arn, is_common, is_credential};
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
 use super::reference::{Reference, parse};
@@ -43,6 +45,18 @@ pub struct KnownSecret<'a> {
 #[derive(Default)]
 pub struct Redactor {
     secrets: Vec<Known>,
+    /// What is never masked in a model. A redactor for messages has none, and masks every match.
+    visible: Option<KnownTexts>,
+}
+
+/// Which secrets can have reached a resource, and so may be masked in what is stored of it (requirement S24).
+pub struct SecretFlow {
+    /// The secrets that were sent to it.
+    pub given: Vec<Secret>,
+    /// Whether it may have read further secrets itself, as a handler can.
+    pub reads_secrets: bool,
+    /// The account, the region, identifiers, and whatever else is stored in plain text anyway.
+    pub visible: KnownTexts,
 }
 
 struct Known {
@@ -52,6 +66,13 @@ struct Known {
     number: usize,
     /// Whether the value says where a database is and who connects to it ([`CONNECTION`]).
     connection: bool,
+}
+
+impl Known {
+    /// Whether the value is a whole secret, or a field that is surely no setting.
+    fn is_credential(&self) -> bool {
+        key_of(&self.secret).is_none_or(|key| is_credential(key, self.forms.plain()))
+    }
 }
 
 /// A place in a text that has a plaintext.
@@ -78,7 +99,33 @@ impl Redactor {
             let connection = key_of(secret).is_some_and(|key| CONNECTION.contains(&key));
             known.push(Known { secret: secret.clone(), forms: Forms::of(plain), number, connection });
         }
-        Self { secrets: known }
+        Self { secrets: known, visible: None }
+    }
+
+    /// Creates the redactor for the model of one resource.
+    pub fn for_resource(secrets: &[KnownSecret<'_>], flow: &SecretFlow) -> Self {
+        let is_given = |known: &KnownSecret<'_>| flow.given.contains(known.secret);
+        let mut redactor = Self::new(secrets.iter().copied().filter(is_given));
+
+        if flow.reads_secrets {
+            let others = secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
+            let others = Self::new(others).secrets.into_iter();
+            redactor
+                .secrets
+                .extend(others.filter(|known| known.is_credential() && !is_common(known.forms.plain())));
+        }
+        Self { visible: Some(flow.visible.clone()), ..redactor }
+    }
+
+    /// Whether a match in a model tells nothing about a secret.
+    fn is_harmless(&self, text: &str, range: &Range<usize>) -> bool {
+        let Some(visible) = &self.visible else { return false };
+        let part = text.get(range.clone()).unwrap_or_default();
+        let is_inside_word =
+            text.get(..range.start).is_some_and(|before| before.ends_with(char::is_alphabetic))
+                || text.get(range.end..).is_some_and(|after| after.starts_with(char::is_alphabetic));
+
+        is_arn(text) || visible.contains(part) || is_common(part) && is_inside_word
     }
 
     pub fn is_empty(&self) -> bool {
@@ -94,6 +141,11 @@ impl Redactor {
     /// Whether a text contains a plaintext.
     pub fn finds(&self, text: &str) -> bool {
         self.replace_plaintexts(text, false).is_some()
+    }
+
+    /// Whether a text is a plaintext as a whole.
+    pub(super) fn is_plaintext(&self, text: &str) -> bool {
+        self.find(text).iter().any(|found| found.exact && found.range == (0..text.len()))
     }
 
     /// Redacts a model or an attribute.
@@ -120,12 +172,7 @@ impl Redactor {
                     Some(Node::Text(wanted)) => self.stored_form(&text, wanted),
                     _ => None,
                 };
-                let masked = || {
-                    self.secrets
-                        .iter()
-                        .any(|known| !known.connection && known.forms.plain() == text)
-                        .then(|| MASK.to_owned())
-                };
+                let masked = || self.is_plaintext(&text).then(|| MASK.to_owned());
                 stored.or_else(masked).map_or_else(|| value.clone(), Value::String)
             }
             Value::Array(items) => {
@@ -200,6 +247,7 @@ impl Redactor {
         for known in self.secrets.iter().filter(|known| !known.connection) {
             found.extend(known.forms.find(&within).into_iter().map(|range| (range, known)));
         }
+        found.retain(|(range, _)| !self.is_harmless(text, range));
         found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
         let mut joined = Vec::new();
         let mut next = 0;

@@ -45,6 +45,8 @@ pub(crate) struct OwnMetadata {
     /// The client token of the call that the attributes of a custom resource come from. While the run lasts, it leads to
     /// secret values of the response, which the record does not contain.
     pub answered: Field<String>,
+    /// The secret in Secrets Manager to which attributes refer. It is deleted with the resource.
+    pub attribute_store: Field<String>,
     /// The JSON pointers of properties that have got another stored form for the same value. An undo leaves them as they are.
     pub respelled: List<String>,
     /// The nonce of the run that has done that.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::ResourceState;
+use crate::json;
 use crate::schema::is_custom;
+use crate::secrets::attribute_store;
 use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::value::{GeneratedSecret, Node};
 
@@ -13,6 +15,19 @@ impl ResourceState {
     /// Returns the properties with their references to secrets.
     pub fn lifted(&self) -> Node {
         placeholders::lift(self.properties(), self.own().texts.as_ref())
+    }
+
+    /// Returns the name of the [attribute store](attribute_store), if the resource has ever needed one.
+    pub fn attribute_store(&self) -> Option<&str> {
+        self.own().attribute_store.as_str()
+    }
+
+    /// Sets the attributes, and notes the store to which they refer as that of this resource.
+    pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
+        if let Some(store) = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in) {
+            self.change_own(|own| own.attribute_store.set(Some(store.to_owned())));
+        }
+        self.set_attributes(attributes);
     }
 
     /// Returns the secrets of other resources that the properties have.

@@ -30,7 +30,7 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
             state.set_stack(identifier);
         } else if intent.part.is_empty() {
             if let Some(attributes) = attributes {
-                state.set_attributes(attributes.clone());
+                state.set_own_attributes(attributes.clone());
             }
             if intent.operation == Operation::Create || schema::may_replace_on_update(&intent.type_name) {
                 state.set_physical_id(&physical_id(state, identifier));

@@ -1,0 +1,96 @@
+//! Reads, writes and deletes [attribute stores](cdkd_core::secrets::attribute_store).
+//!
+//! Source: AWS Secrets Manager API Reference, `CreateSecret`, `PutSecretValue` and `DeleteSecret`.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use cdkd_core::Result;
+use cdkd_core::digest::Digest;
+use cdkd_core::secrets::attribute_store::AttributeStore;
+use cdkd_core::secrets::redactor::SecretFlow;
+use cdkd_core::value::Node;
+use serde_json::{Map, Value, json};
+
+use super::plaintext::{Plaintext, wipe};
+use super::{Fetched, SecretReader};
+use crate::clients::secrets_manager::SecretsManager;
+
+const MISSING: &str = "ResourceNotFoundException";
+
+impl SecretReader {
+    /// Moves the secrets in the data of a handler to a store, and returns the data with references to them.
+    pub async fn conceal_data(&self, mut data: Value, flow: &SecretFlow, store: &str) -> Result<Value> {
+        let redactor = self.redactor_for(flow);
+        let concealed = self.edit_store(store, |store| store.conceal_secrets(&data, &redactor)).await;
+        wipe(&mut data);
+        concealed
+    }
+
+    /// Does the same for attributes that refer to secrets. Returns `None` if these cannot be read.
+    pub async fn conceal_attributes(
+        &self,
+        attributes: &Node,
+        flow: &SecretFlow,
+        store: &str,
+    ) -> Result<Option<Map<String, Value>>> {
+        if !self.try_read(attributes.secrets()).await? {
+            return Ok(None);
+        }
+        let data = self.value(attributes, &BTreeMap::new())?;
+        Ok(self.conceal_data(data, flow, store).await?.as_object().cloned())
+    }
+
+    /// Lets `edit` keep values in a store. It is created if there is none, and not even read if there is nothing to keep.
+    async fn edit_store<T>(&self, name: &str, edit: impl Fn(&mut AttributeStore) -> T) -> Result<T> {
+        let mut store = AttributeStore::new(name, "");
+        let mut edited = edit(&mut store);
+        if store.new_content().map(Plaintext::new).is_none() {
+            return Ok(edited);
+        }
+
+        let client = SecretsManager::new(&self.aws.config, &self.region);
+        let doing = format!("keep attributes in the secret `{name}`");
+        let (action, mut input, earlier) = match client.value(name, None, None).await {
+            Ok(found) => {
+                store = AttributeStore::new(
+                    name,
+                    Plaintext::new(found.secret_string.unwrap_or_default()).reveal(),
+                );
+                edited = edit(&mut store);
+                ("PutSecretValue", json!({ "SecretId": name }), found.version_id)
+            }
+            Err(failure) if failure.code == MISSING => {
+                let description =
+                    "Attributes of a resource. cdkd deletes this secret together with that resource.";
+                ("CreateSecret", json!({ "Name": name, "Description": description }), None)
+            }
+            Err(failure) => return Err(failure.into_error(&doing)),
+        };
+        let Some(content) = store.new_content().map(Plaintext::new) else { return Ok(edited) };
+
+        // The token becomes the id of the version, and makes a repeated request harmless.
+        let version = Digest::of(earlier.as_deref().unwrap_or(name).as_bytes()).to_string();
+        input["ClientRequestToken"] = json!(version);
+        input["SecretString"] = json!(content.reveal());
+        let written = client.call::<Value>(action, &input).await;
+        wipe(&mut input);
+        written.map_err(|failure| failure.into_error(&doing))?;
+
+        let place = (self.region.clone(), name.to_owned(), None, None);
+        self.whole.borrow_mut().insert(place, Rc::new(Fetched { plain: content, version: Some(version) }));
+        Ok(edited)
+    }
+
+    /// Deletes a store at once. Secrets Manager accepts that also if it is gone.
+    pub async fn delete_attribute_store(&self, name: &str) -> Result<()> {
+        let input = json!({ "SecretId": name, "ForceDeleteWithoutRecovery": true });
+        match SecretsManager::new(&self.aws.config, &self.region).call::<Value>("DeleteSecret", &input).await
+        {
+            Err(failure) if failure.code != MISSING => {
+                Err(failure.into_error(&format!("delete the secret `{name}`")))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Says which secrets can have reached a resource (requirement S24).
+
+use super::Address;
+use crate::name::{Account, RecordKey};
+use crate::resource_types::facts;
+use crate::schema;
+use crate::secrets::chance::KnownTexts;
+use crate::secrets::redactor::SecretFlow;
+use crate::state::{Change, Record, ResourceState};
+use crate::value::Node;
+
+impl Address<'_> {
+    /// Returns what may be masked in the model of this resource, which belongs to the stack with this record.
+    pub fn secret_flow(self, account: &Account, key: &RecordKey, record: &Record) -> SecretFlow {
+        let changes = self.call.iter().flat_map(|call| &call.then);
+        let mut states: Vec<&ResourceState> =
+            changes.filter_map(Change::resource).map(|(_, state)| state).collect();
+        let reads_secrets = schema::is_custom(self.type_name);
+
+        let mut visible = KnownTexts::default();
+        for text in [
+            account.as_str(),
+            key.region.as_str(),
+            key.region.partition().url_suffix,
+            key.stack.as_str(),
+            self.identifier,
+        ] {
+            visible.add(text);
+        }
+        if reads_secrets {
+            record.resources().for_each(|(_, state)| visible.add(state.physical_id()));
+            if let Some(desired) = states.first() {
+                visible.add_all(desired.properties());
+            }
+        }
+
+        states.extend(self.state);
+        // Other resources of its service write into it, as policies do into a role.
+        if !facts(self.type_name).shared_lists.is_empty() {
+            let others = record.resources().map(|(_, state)| state);
+            states.extend(others.filter(|state| service(state.resource_type()) == service(self.type_name)));
+        }
+
+        let mut sent: Vec<Node> =
+            states.iter().flat_map(|state| [state.lifted(), state.last_sent()]).collect();
+        sent.extend(self.call.and_then(|call| Node::from_document(&call.body).ok()));
+        SecretFlow { given: sent.iter().flat_map(Node::secrets).cloned().collect(), reads_secrets, visible }
+    }
+}
+
+fn service(type_name: &str) -> Option<&str> {
+    type_name.split("::").nth(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::secrets::redactor::{KnownSecret, Redactor};
+    use crate::value::Secret;
+
+    const SETTINGS: &str = "{{resolve:secretsmanager:settings}}";
+
+    fn masked(type_name: &str, properties: Value) -> Value {
+        let key = RecordKey::parse("Shop", "us-east-1").unwrap();
+        let mut state = ResourceState::new(type_name, "orders-1");
+        state.set_properties(properties);
+        let address = Address { type_name, identifier: "orders-1", state: Some(&state), call: None };
+        let flow = address.secret_flow(&"123456789012".parse().unwrap(), &key, &Record::new(&key));
+
+        let plain =
+            json!({ "region": "us-east-1", "table": "orders", "stage": "prod", "password": "hunter-2" })
+                .to_string();
+        let redactor =
+            Redactor::for_resource(&[KnownSecret { plain: &plain, secret: &Secret::own(SETTINGS) }], &flow);
+        redactor.value(&json!("us-east-1 orders products prod hunter-2"), None)
+    }
+
+    #[test]
+    fn s24_a_secret_is_masked_only_where_it_can_have_flowed() {
+        assert_eq!(masked("AWS::KMS::Key", json!({})), "us-east-1 orders products prod hunter-2");
+        assert_eq!(
+            masked("AWS::KMS::Key", json!({ "Description": SETTINGS })),
+            "us-east-1 orders products *** ***"
+        );
+        assert_eq!(masked("Custom::Thing", json!({})), "us-east-1 orders products prod ***");
+    }
+}

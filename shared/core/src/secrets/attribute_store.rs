@@ -1,0 +1,144 @@
+//! An *attribute store* is a secret in Secrets Manager with those attributes of one resource that may not be on record, and that
+//! nobody could ask for again. The record has dynamic references to its fields.
+
+use serde_json::{Map, Value};
+use zeroize::Zeroize;
+
+use super::dynamic_reference::{HEAD, TAIL, find_all, pieces_with};
+use super::redactor::Redactor;
+use super::reference::{Reference, parse};
+use crate::digest::Digest;
+use crate::json;
+use crate::value::{Piece, Secret, Text};
+
+/// How the names of all attribute stores begin.
+pub const PREFIX: &str = "cdkd-attributes/";
+/// The bytes that a secret can have (AWS Secrets Manager User Guide, "AWS Secrets Manager quotas").
+const CAPACITY: usize = 65_536;
+
+/// Returns the name of a new store. A repeated try has to give the same `seed`.
+pub fn name(seed: &str) -> String {
+    PREFIX.chars().chain(Digest::of(seed.as_bytes()).to_string().chars().take(32)).collect()
+}
+
+/// Returns the store and the field of the first reference to any store in a text.
+fn location(text: &str) -> Option<(&str, &str)> {
+    find_all(text).iter().find_map(|token| match parse(token).ok()? {
+        Reference::SecretsManager { id, key, .. } if id.starts_with(PREFIX) => {
+            Some((id, key.unwrap_or_default()))
+        }
+        _ => None,
+    })
+}
+
+/// Returns the store to which a text refers.
+pub fn named_in(text: &str) -> Option<&str> {
+    location(text).map(|(store, _)| store)
+}
+
+/// Whether a secret is kept in an attribute store.
+pub fn is_kept(secret: &Secret) -> bool {
+    named_in(&secret.token).is_some()
+}
+
+/// Splits an attribute into pieces. Any other reference in it stays text (requirement S15).
+pub fn pieces(attribute: &str) -> Text {
+    pieces_with(attribute, |token| is_kept(&token.secret()).then(|| Piece::Secret(token.secret())))
+}
+
+/// The content of a store. It has plaintexts, so it cannot be printed.
+pub struct AttributeStore {
+    name: String,
+    /// The values from the oldest to the newest. Earlier ones stay, because an undo or another stack may need them.
+    fields: Map<String, Value>,
+    has_changed: bool,
+}
+
+impl AttributeStore {
+    pub fn new(name: &str, content: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            fields: serde_json::from_str(content).unwrap_or_default(),
+            has_changed: false,
+        }
+    }
+
+    /// Returns what has to be written to Secrets Manager, if anything.
+    pub fn new_content(&self) -> Option<String> {
+        self.has_changed.then(|| serde_json::to_string(&self.fields).unwrap_or_default())
+    }
+
+    /// Keeps a value, and returns the reference to it. The same value gets the same reference, so its users do not change.
+    fn keep(&mut self, value: &str, label: &str) -> String {
+        let has_label = |key: &str| key.split_once('-').is_some_and(|(_, own)| own == label);
+        let known = self
+            .fields
+            .iter()
+            .find(|(key, kept)| *kept == value && has_label(key))
+            .map(|(key, _)| key.clone());
+        self.has_changed |= known.is_none();
+
+        let key = known.unwrap_or_else(|| {
+            let numbers = self.fields.keys().filter_map(|key| key.split('-').next()?.parse::<u64>().ok());
+            format!("{}-{label}", numbers.max().unwrap_or(0) + 1)
+        });
+        self.fields.shift_remove(&key);
+        self.fields.insert(key.clone(), value.into());
+
+        while self.new_content().is_some_and(|content| content.len() > CAPACITY)
+            && let Some(oldest) = self.fields.keys().next().cloned()
+        {
+            self.fields.shift_remove(&oldest);
+        }
+        format!("{HEAD}secretsmanager:{}:SecretString:{key}::{TAIL}", self.name)
+    }
+
+    /// Returns the data of a response with references in the place of the secrets that it repeats.
+    pub fn conceal_secrets(&mut self, data: &Value, redactor: &Redactor) -> Value {
+        match data {
+            Value::Array(items) => items.iter().map(|item| self.conceal_secrets(item, redactor)).collect(),
+            Value::Object(members) => members
+                .iter()
+                .map(|(key, member)| (redactor.text(key), self.conceal_secrets(member, redactor)))
+                .collect(),
+            Value::Number(number) if redactor.is_plaintext(&number.to_string()) => {
+                self.keep(&number.to_string(), "secret").into()
+            }
+            Value::String(text) => {
+                let mut concealed = text.clone();
+                for found in redactor.find(text).into_iter().rev() {
+                    let reference = self.keep(text.get(found.range.clone()).unwrap_or_default(), "secret");
+                    concealed.replace_range(found.range, &reference);
+                }
+                concealed.into()
+            }
+            other => other.clone(),
+        }
+    }
+}
+
+impl Drop for AttributeStore {
+    fn drop(&mut self) {
+        self.fields.values_mut().for_each(|value| json::edit_strings(value, &mut Zeroize::zeroize));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_keeps_its_reference_and_only_unused_values_make_room() {
+        let mut store = AttributeStore::new(&name("seed"), "");
+        let reference = store.keep("in use", "secret");
+        assert_eq!(named_in(&reference), Some(name("seed").as_str()));
+
+        for number in 0..40 {
+            assert_ne!(store.keep(&format!("{number:04000}"), "secret"), reference);
+            assert_eq!(store.keep("in use", "secret"), reference);
+            let content = store.new_content().unwrap();
+            assert!(content.len() <= CAPACITY);
+            store = AttributeStore::new(&name("seed"), &content);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Tells a secret that has leaked from a value that matches by chance. Teams keep regions, stages and names beside their passwords.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+/// Texts that come from elsewhere than a secret. Case is ignored, because AWS changes that of names.
+#[derive(Clone, Default)]
+pub struct KnownTexts(BTreeSet<String>);
+
+impl KnownTexts {
+    pub fn add(&mut self, text: &str) {
+        self.0.insert(text.to_ascii_lowercase());
+    }
+
+    /// Adds the texts, numbers and keys of a document.
+    pub fn add_all(&mut self, document: &Value) {
+        match document {
+            Value::Array(items) => items.iter().for_each(|item| self.add_all(item)),
+            Value::Object(members) => {
+                for (key, member) in members {
+                    self.add(key);
+                    self.add_all(member);
+                }
+            }
+            Value::String(text) => self.add(text),
+            other => self.add(&other.to_string()),
+        }
+    }
+
+    /// Whether a text is a part of one of them.
+    pub fn contains(&self, part: &str) -> bool {
+        let part = zeroize::Zeroizing::new(part.to_ascii_lowercase());
+        self.0.iter().any(|text| text.contains(part.as_str()))
+    }
+}
+
+pub fn is_arn(text: &str) -> bool {
+    text.starts_with("arn:aws")
+        && text.split(':').count() >= 6
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/-_.+@*$!".contains(letter))
+}
+
+/// Whether a plaintext is a mere word or number, such as `postgres` or `5432`, which stands in many places by chance. One that
+/// is long or has mixed cases is none, because passwords are generated like that.
+pub(crate) fn is_common(text: &str) -> bool {
+    const LONGEST: usize = 15;
+    let text = text.as_bytes();
+    let is_word = match text {
+        [first, rest @ ..] => first.is_ascii_alphabetic() && rest.iter().all(u8::is_ascii_lowercase),
+        [] => true,
+    };
+    text.len() <= LONGEST
+        && (is_word || text.iter().all(u8::is_ascii_uppercase) || text.iter().all(u8::is_ascii_digit))
+}
+
+/// Whether a field of a JSON secret is surely a credential. Any other field may be a setting.
+pub(super) fn is_credential(key: &str, value: &str) -> bool {
+    const ENDINGS: [&str; 14] = [
+        "accesskey",
+        "apikey",
+        "connectionstring",
+        "credential",
+        "credentials",
+        "pass",
+        "passphrase",
+        "passwd",
+        "password",
+        "privatekey",
+        "pwd",
+        "secret",
+        "secretkey",
+        "token",
+    ];
+    let mut key = key.to_ascii_lowercase();
+    key.retain(|letter| letter.is_ascii_alphabetic());
+
+    key == "pw"
+        || ENDINGS.iter().any(|ending| key.ends_with(ending))
+        || value.split(['-', '_', '/', ':', '.', ' ']).any(looks_generated)
+}
+
+/// Whether a word is a long hexadecimal number, or changes between small letters and other signs more often than a name does.
+fn looks_generated(word: &str) -> bool {
+    if word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return word.len() >= 32;
+    }
+
+    let runs: Vec<usize> = word
+        .split(|letter: char| !letter.is_ascii_lowercase())
+        .map(str::len)
+        .filter(|length| *length > 0)
+        .collect();
+    let has_short_runs = runs.len() >= 4 && runs.iter().sum::<usize>() * 2 < runs.len() * 5;
+    has_short_runs && word.contains(|letter: char| letter.is_ascii_uppercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_is_a_credential_by_its_key_or_its_look() {
+        for (key, value) in
+            [("DB_PASSWORD", "hunter2"), ("private_key", "x"), ("stripe", "live_51HqLyjWDarjtT1zdp7dc")]
+        {
+            assert!(is_credential(key, value), "{key}");
+        }
+        let settings = [
+            ("user", "db_admin"),
+            ("bucket", "shop-files8e6940b8-1a2b3c4d5e6f"),
+            ("role", "Shop-HandlerServiceRoleFCDC14AE-1X2Y3Z"),
+            ("tokenUrl", "https://login.example.com/token"),
+        ];
+        for (key, value) in settings {
+            assert!(!is_credential(key, value), "{key}");
+        }
+    }
+}
