@@ -18,8 +18,9 @@ use cdkd_core::revision::Revision;
 use cdkd_core::run::{Document as _, Run};
 use cdkd_core::scrub::clean::{CleanStack, SecretVersions};
 use cdkd_core::scrub::cleaner::Finding;
+use cdkd_core::scrub::evidence::Evidence;
 use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
-use cdkd_core::scrub::report::{Examined, Findings, Outcome};
+use cdkd_core::scrub::report::{Examined, Outcome};
 use cdkd_core::scrub::steps::{Batch, BatchResult, BeforeRemoval};
 use cdkd_core::scrub::template::{self, Wanted};
 use cdkd_core::scrub::{document, record, revision};
@@ -33,6 +34,7 @@ use serde_json::{Map, Value};
 use tokio::sync::{OnceCell, Semaphore};
 use zeroize::Zeroizing;
 
+use crate::matches::{Matches, find_matches};
 use crate::remove::remove;
 
 /// How many stacks are examined at the same time. Each mostly waits for S3.
@@ -56,11 +58,24 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     let first = examined.len();
     // Each invocation examines at least one unit, so that the batch comes to its end also with a short time limit.
     let in_time = |number: usize| number == first || !invocation.left(MARGIN).is_zero();
-    let in_time = units.iter().enumerate().skip(first).take_while(|(number, _)| in_time(*number));
-    let work = in_time.map(|(number, unit)| search.unit(number, unit));
-    // Each unit that was begun is brought to its end.
-    let results = concurrently(STACKS, work).await;
-    let all_examined = results.into_iter().try_for_each(|result| result.map(|one| examined.push(one)));
+    let mut all_examined = Ok(());
+    // The documents of a run repeat what has leaked into its stacks, so the stacks come first.
+    for are_stacks in [true, false] {
+        let leaked =
+            examined.iter().flat_map(|one| &one.secrets).map(|found| found.reference.clone()).collect();
+        let rest = units.iter().enumerate().skip(examined.len());
+        let due = rest.take_while(|(number, unit)| {
+            in_time(*number) && (!are_stacks || matches!(unit.owner, Owner::Stack(_)))
+        });
+
+        // Each unit that was begun is brought to its end.
+        let results =
+            concurrently(STACKS, due.map(|(number, unit)| search.unit(number, unit, &leaked))).await;
+        all_examined = results.into_iter().try_for_each(|result| result.map(|one| examined.push(one)));
+        if all_examined.is_err() {
+            break;
+        }
+    }
     let status = if examined.len() == units.len() { "done" } else { "more" };
     documents.write_part(&part, &BatchResult { execution: batch.run.execution.clone(), examined }).await?;
     all_examined.map(|()| BatchResponse { status, batch })
@@ -81,7 +96,7 @@ pub(crate) struct Examiner<'e> {
 }
 
 /// An object with its content. An object that is too large to keep is read again when it is searched.
-type Body = (StoredObject, Option<Vec<u8>>);
+pub(crate) type Body = (StoredObject, Option<Vec<u8>>);
 
 /// What was read of a stack or a run.
 #[derive(Default)]
@@ -121,6 +136,7 @@ impl Says {
 /// Everything that is needed to clean the documents of a unit.
 pub(crate) struct Knowledge {
     pub secrets: SearchedSecrets,
+    pub evidence: Evidence,
     /// What the templates say about each record.
     wanted: BTreeMap<RecordKey, Wanted>,
 }
@@ -141,13 +157,14 @@ impl Knowledge {
                 let nothing = Wanted::default();
                 let wanted = if let Kind::Record(key) = kind { self.wanted.get(key) } else { None };
                 let fields = parsed(object, serde_json::from_slice(body))?;
-                let (found, mut cleaned) = record::clean(&fields, wanted.unwrap_or(&nothing), redactor, lost);
+                let (found, mut cleaned) =
+                    record::clean(&fields, wanted.unwrap_or(&nothing), redactor, lost, &self.evidence);
                 if let (Kind::Record(key), Some(cleaned)) = (kind, &mut cleaned) {
                     revision::renew_checksum(key, body, cleaned);
                 }
                 Ok((found, cleaned.map(|fields| serde_json::to_vec_pretty(&fields).unwrap_or_default())))
             }
-            _ => Ok(document::clean(body, redactor, lost)),
+            _ => Ok(document::clean(body, redactor, lost, &self.evidence)),
         }
     }
 }
@@ -185,16 +202,22 @@ impl<'e> Examiner<'e> {
     /// Examines a unit. A failure is a part of the result, because the other units are examined all the same (requirement S12).
     ///
     /// Fails only with `EarlierInvocationAlive`. Then Step Functions repeats the call, and the unit is examined again.
-    async fn unit(&self, number: usize, unit: &Unit) -> Result<Examined> {
+    async fn unit(&self, number: usize, unit: &Unit, leaked: &BTreeSet<String>) -> Result<Examined> {
         let mut examined = Examined::new(unit.owner.clone());
-        match Box::pin(self.search(number, unit, &mut examined)).await {
+        match Box::pin(self.search(number, unit, leaked, &mut examined)).await {
             Ok(()) => Ok(examined),
             Err(error) if error.code() == Code::EarlierInvocationAlive => Err(error),
             Err(error) => Ok(examined.failed(&error)),
         }
     }
 
-    async fn search(&self, number: usize, unit: &Unit, examined: &mut Examined) -> Result<()> {
+    async fn search(
+        &self,
+        number: usize,
+        unit: &Unit,
+        leaked: &BTreeSet<String>,
+        examined: &mut Examined,
+    ) -> Result<()> {
         let size = unit.objects.iter().filter(|object| !object.known).map(kilobytes).sum::<u32>();
         let _memory = self.memory.acquire_many(size.clamp(1, KILOBYTES)).await;
         let region = match &unit.owner {
@@ -228,28 +251,15 @@ impl<'e> Examiner<'e> {
             bodies.extend(self.read(known.into_iter(), &mut says, &region).await?);
             self.add_passed_on(&mut says).await?;
         }
-        let knowledge = self.knowledge(&bodies, &says, &region, examined).await?;
-        let mut findings = Findings::default();
-        let mut with_secrets = Vec::new();
-        if !knowledge.secrets.redactor.is_empty() || !knowledge.secrets.lost.is_empty() {
-            for (object, body) in &bodies {
-                let again;
-                let body = if let Some(body) = body {
-                    body
-                } else {
-                    again = self.body(object).await?;
-                    let Some(body) = &again else { continue };
-                    body
-                };
-                let Some(kind) = Kind::of(&object.key, &self.invocation.settings.prefix) else { continue };
-                let (found, _) = knowledge.clean(&kind, object, body)?;
-                if !found.is_empty() {
-                    findings
-                        .add(object, &found, region.as_str(), |number| knowledge.secrets.is_newest(number));
-                    with_secrets.push(object.clone());
-                }
-            }
+        let mut knowledge = self.knowledge(&bodies, &says, &region, examined).await?;
+        let mut stacks = says.reads;
+        match &unit.owner {
+            Owner::Stack(key) => drop(stacks.insert(key.clone())),
+            Owner::Run { .. } => knowledge.evidence.leaked.clone_from(leaked),
         }
+        let Matches { mut findings, with_secrets } =
+            find_matches(self, &bodies, &stacks, &region, &mut knowledge).await?;
+        examined.warnings.extend(findings.warning(&unit.owner));
         drop(bodies);
         // An earlier try may have removed secrets, and then died.
         let part = format!("{}-{number}", self.batch);
@@ -371,7 +381,7 @@ impl<'e> Examiner<'e> {
         Ok(exists)
     }
 
-    async fn body(&self, object: &StoredObject) -> Result<Option<Vec<u8>>> {
+    pub async fn body(&self, object: &StoredObject) -> Result<Option<Vec<u8>>> {
         let store = &self.invocation.aws.store;
         let settings = &self.invocation.settings;
         let found = match &object.version {
@@ -426,7 +436,7 @@ impl<'e> Examiner<'e> {
         }
         examined.warnings.extend(wanted.values().flat_map(|wanted| wanted.warnings.clone()));
         let secrets = self.values.of(&secrets, region, &says.generated).await?;
-        Ok(Knowledge { secrets, wanted })
+        Ok(Knowledge { secrets, evidence: Evidence::new(&self.invocation.settings.account, region), wanted })
     }
 
     /// Returns the current records whose templates may refer to secrets, each with its template.

@@ -12,6 +12,7 @@
 mod examine;
 mod finish;
 mod list;
+mod matches;
 mod remove;
 
 use cdkd_aws::Invocation;

@@ -7,11 +7,9 @@ use cdkd_aws::store::stack::Session;
 use cdkd_aws::store::{Condition, Object, Written};
 use cdkd_core::digest::Digest;
 use cdkd_core::name::RecordKey;
-use cdkd_core::revision::EncodedRevision;
 use cdkd_core::run::Run;
-use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, objects_of_earlier_deploys};
+use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject};
 use cdkd_core::scrub::report::Examined;
-use cdkd_core::scrub::revision;
 use cdkd_core::state::lock::Liveness;
 use cdkd_core::{Code, Error, Result};
 
@@ -85,7 +83,7 @@ async fn rewrite_locked(
         let mut replaced = Vec::new();
         for object in objects {
             if let Some(Kind::Revision(_)) = Kind::of(&object.key, &invocation.settings.prefix) {
-                replaced.extend(replace_revision(invocation, key, object, knowledge).await?);
+                remove_revision(invocation, key, object, knowledge).await?;
                 continue;
             }
             // The version that was listed may be an older one by now.
@@ -113,41 +111,30 @@ async fn rewrite(
     overwrite(invocation, bucket, &object.key, now, cleaned).await
 }
 
-/// Puts a revision without secrets in the place of one with them, and deletes that one. Returns the version of the record that was
-/// replaced, if the record has named the revision. One that only the history names is deleted without a successor.
-async fn replace_revision(
+/// Deletes an earlier revision with a secret. With a reference in the place of that, a rollback would deploy another value.
+async fn remove_revision(
     invocation: &Invocation,
     key: &RecordKey,
     object: &StoredObject,
     knowledge: &Knowledge,
-) -> Result<Option<(String, String)>> {
-    let store = &invocation.aws.store;
-    let settings = &invocation.settings;
-    let revisions = invocation.state.revisions(key);
-    let bucket = &settings.state_bucket;
-    let place = key.state(&settings.prefix);
-    let Some(old) = store.get(bucket, &object.key).await? else { return Ok(None) };
-    let (_, Some(cleaned)) = knowledge.clean(&Kind::Revision(key.clone()), object, &old.body)? else {
-        return Ok(None);
+) -> Result<()> {
+    let Some(revision) = invocation.aws.store.get(&invocation.settings.state_bucket, &object.key).await?
+    else {
+        return Ok(());
     };
-    let new = EncodedRevision::from(cleaned);
-    let record = store.get(bucket, &place).await?;
-    let listed = revisions.list().await?;
-    let renamed = record
-        .as_ref()
-        .and_then(|object| revision::rename(&object.body, &Digest::of(&old.body), &new.digest));
-    let earlier = objects_of_earlier_deploys(
-        listed.iter().filter(|object| object.current).map(|object| (object.key.as_str(), object.modified)),
-    );
-    if renamed.is_some() || !earlier.contains(&object.key) {
-        revisions.write(&new).await?;
+    let (_, cleaned) = knowledge.clean(&Kind::Revision(key.clone()), object, &revision.body)?;
+    if cleaned.is_none() {
+        return Ok(());
     }
-    let mut replaced = None;
-    if let Some((record, renamed)) = record.zip(renamed) {
-        replaced = overwrite(invocation, bucket, &place, record, renamed).await?;
+
+    // A run may have deployed it since it was examined.
+    let record = invocation.state.records().read(key).await?;
+    if record.and_then(|found| found.record.deploy()?.revision) == Some(Digest::of(&revision.body)) {
+        return Ok(());
     }
-    revisions.delete(listed.iter().filter(|listed| listed.key == object.key)).await?;
-    Ok(replaced.map(|version| (place, version)))
+
+    let revisions = invocation.state.revisions(key);
+    revisions.delete(revisions.list().await?.iter().filter(|listed| listed.key == object.key)).await
 }
 
 /// Replaces an object that was just read. Returns the id of its version, if it has one.

@@ -201,7 +201,7 @@ fn e51_a_stack_with_a_retired_export_or_an_unfinished_move_is_not_released() {
 }
 
 #[test]
-fn s11_a_revision_with_a_secret_is_replaced_and_its_stack_can_still_be_redeployed() {
+fn s11_s26_a_secret_that_the_app_spells_out_is_reported_until_the_app_refers_to_it() {
     let world = world();
     let plain = "typed~7Zq%revision";
     let reference = "{{resolve:secretsmanager:revisions/typed}}";
@@ -211,11 +211,16 @@ fn s11_a_revision_with_a_secret_is_replaced_and_its_stack_can_still_be_redeploye
         "Typed",
         &json!({ "P": setting(&json!(plain)), "R": setting(&json!(reference)) }),
     ));
-    let before = revision_key(&world, "Typed");
+    assert_eq!(world.run("cdkd-scrub", &json!({})).word(), "left");
+
+    // With a reference in its revision, the stack would now get another value.
+    let rotated = json!({ "SecretId": "revisions/typed", "SecretString": "rotated~7Zq%revision" });
+    world.aws.api().json(Json::SecretsManager, "PutSecretValue", &rotated).unwrap();
+    assert_eq!(redeploy(&world, "Typed").word(), "unchanged");
+    assert_eq!(world.held("Typed"), plain);
+
+    world.deploy(Stack::with("Typed", &json!({ "P": setting(&json!(reference)) })));
+    assert_eq!(world.held("Typed"), rotated["SecretString"]);
     assert_eq!(world.run("cdkd-scrub", &json!({})).word(), "cleaned");
     assert_eq!(world.find(plain), [""; 0]);
-    assert_ne!(revision_key(&world, "Typed"), before);
-    assert_eq!(stored(&world, "Typed"), [revision_key(&world, "Typed")]);
-    redeploy(&world, "Typed").output();
-    assert_eq!((world.held("Typed"), world.find(plain)), (plain.to_owned(), Vec::new()));
 }

@@ -13,9 +13,9 @@ use std::rc::Rc;
 
 use cdkd_core::name::Region;
 use cdkd_core::scrub::clean::SecretVersions;
-use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor};
 use cdkd_core::secrets::reference::{self, Reference};
+use cdkd_core::secrets::{attribute_store, dynamic_reference};
 use cdkd_core::template::{Lookup, LookupResult};
 use cdkd_core::value::Secret;
 use cdkd_core::{Error, Result};
@@ -229,7 +229,8 @@ fn is_missing(failure: &Failure) -> bool {
 fn place(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
-    if secret.minted.is_some() {
+    // An attribute store also has values that are no secrets, and that their handler may return again.
+    if secret.minted.is_some() || attribute_store::is_kept(secret) {
         return Ok(None);
     }
     // Text that does not have the form of a reference was never resolved.

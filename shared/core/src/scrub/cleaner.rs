@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::evidence::Evidence;
+use crate::resource_types::facts;
 use crate::schema::{PropertyPath, TypeSchema};
-use crate::secrets::chance::is_common;
+use crate::secrets::chance::{is_common, is_inside_word};
 use crate::secrets::redactor::{Found, Redactor};
 use crate::value::{MASK, Node, Piece, Secret, Text};
 
@@ -20,6 +22,12 @@ pub struct Finding {
     pub stays: Option<Obstacle>,
 }
 
+impl Finding {
+    pub fn is_by_chance(&self) -> bool {
+        self.stays == Some(Obstacle::Chance)
+    }
+}
+
 /// Why a plaintext cannot be replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
@@ -30,6 +38,10 @@ pub enum Obstacle {
     /// The property can only be set when the resource is created. If the text were changed, the next deploy could replace
     /// the resource.
     CreateOnly,
+    /// The deployed app has it in plain text, so a deploy of the same app needs it.
+    InApp,
+    /// It has not come from the secret, and only has the same value.
+    Chance,
 }
 
 impl Obstacle {
@@ -39,6 +51,10 @@ impl Obstacle {
             Self::Name => "give it another name in the template, and deploy",
             Self::Identifier => "replace the resource by one with another name",
             Self::CreateOnly => "deploy the stack with a template that refers to the secret",
+            Self::InApp => {
+                "let the app refer to the secret, or its handler respond with `NoEcho`, and deploy"
+            }
+            Self::Chance => "if one is a secret after all, let the app refer to it, and rotate it",
         }
     }
 }
@@ -63,14 +79,15 @@ pub struct Cleaner<'c> {
     redactor: &'c Redactor,
     /// Secrets of which no value can be read any more. Only the template says where they stand.
     lost: &'c BTreeSet<Secret>,
+    evidence: &'c Evidence,
     pub findings: Vec<Finding>,
     /// The keys and indices that lead to the current value.
     path: Vec<String>,
 }
 
 impl<'c> Cleaner<'c> {
-    pub fn new(redactor: &'c Redactor, lost: &'c BTreeSet<Secret>) -> Self {
-        Self { redactor, lost, findings: Vec::new(), path: Vec::new() }
+    pub fn new(redactor: &'c Redactor, lost: &'c BTreeSet<Secret>, evidence: &'c Evidence) -> Self {
+        Self { redactor, lost, evidence, findings: Vec::new(), path: Vec::new() }
     }
 
     /// Goes one step further down in the document.
@@ -92,10 +109,12 @@ impl<'c> Cleaner<'c> {
 
     /// Returns the secret whose plaintext has this digest, and notes it. A short secret could be guessed from it.
     pub fn digest(&mut self, wanted: &str, digest: impl Fn(&str) -> String) -> Option<Secret> {
-        let (secret, number) = self.redactor.with_digest(wanted, digest)?;
-        let secret = secret.clone();
-        self.found(&secret, vec![number], None);
-        Some(secret)
+        let plain = self.redactor.with_digest(wanted, digest)?;
+        let found = self.redactor.find(plain).pop()?;
+        let secret = self.secret_of(&found)?;
+        let stays = self.evidence.obstacle(&secret, plain, found.is_credential);
+        self.found(&secret, found.numbers, stays);
+        stays.is_none().then_some(secret)
     }
 
     /// Notes a plaintext that the caller has removed.
@@ -115,25 +134,37 @@ impl<'c> Cleaner<'c> {
             if let Some(secret) = self.secret_of(&found)
                 && !is_common(name.get(found.range.clone()).unwrap_or_default())
             {
-                self.found(&secret, found.numbers, Some(why));
+                self.found_in_name(name, &secret, found, why);
             }
         }
+    }
+
+    fn found_in_name(&mut self, name: &str, secret: &Secret, found: Found<'_>, why: Obstacle) {
+        let obstacle =
+            self.evidence.obstacle(secret, name.get(found.range).unwrap_or_default(), found.is_credential);
+        self.found(secret, found.numbers, obstacle.or(Some(why)));
     }
 
     /// Returns whether a name contains plaintexts, and notes them as removed. The caller has to drop the name.
     pub fn drops_name(&mut self, name: &str) -> bool {
         let known = self.findings.len();
         self.name(name, Obstacle::Name);
-        self.findings.iter_mut().skip(known).for_each(|found| found.stays = None);
-        self.findings.len() > known
+
+        let mut has_leak = false;
+        for found in self.findings.iter_mut().skip(known).filter(|found| found.stays == Some(Obstacle::Name))
+        {
+            found.stays = None;
+            has_leak = true;
+        }
+        has_leak
     }
 
     /// Notes the plaintexts in the key of an output, as [`Self::name`]. The key may be the name of an export, which a
     /// template can make of a secret. So a key that is a secret as a whole counts, even if it is a mere word.
     pub fn output_key(&mut self, key: &str) {
         let whole = self.redactor.find(key).into_iter().find(|found| found.range == (0..key.len()));
-        match whole.and_then(|found| Some((self.secret_of(&found)?, found.numbers))) {
-            Some((secret, numbers)) => self.found(&secret, numbers, Some(Obstacle::Name)),
+        match whole.and_then(|found| Some((self.secret_of(&found)?, found))) {
+            Some((secret, found)) => self.found_in_name(key, &secret, found, Obstacle::Name),
             None => self.name(key, Obstacle::Name),
         }
     }
@@ -169,7 +200,10 @@ impl<'c> Cleaner<'c> {
         let known = self.findings.len();
         self.name(text, Obstacle::Name);
         for found in self.findings.split_off(known) {
-            if !self.findings.iter().any(|other| other.stays.is_some() && other.secret == found.secret) {
+            let is_alike = |other: &Finding| {
+                other.secret == found.secret && other.is_by_chance() == found.is_by_chance()
+            };
+            if !self.findings.iter().any(|other| other.stays.is_some() && is_alike(other)) {
                 self.findings.push(found);
             }
         }
@@ -311,14 +345,17 @@ impl<'c> Cleaner<'c> {
         let mut copied = 0;
         for found in self.redactor.find(text) {
             let Some(secret) = self.secret_of(&found) else { continue };
-            let part = text.get(found.range.clone());
-            let stays = match field {
-                // A template may have such a word by chance. A reference in its place would be a change that nobody has
-                // made.
-                Field::Property(_) | Field::Written if is_common(part.unwrap_or_default()) => continue,
-                Field::Property(schema) if self.is_create_only(schema) => Some(Obstacle::CreateOnly),
-                _ => None,
-            };
+            let part = text.get(found.range.clone()).unwrap_or_default();
+
+            // A template may have such a word by chance, and so may a longer word.
+            let is_of_template = matches!(field, Field::Property(_) | Field::Written);
+            if is_common(part) && (is_of_template || is_inside_word(text, &found.range)) {
+                continue;
+            }
+
+            let is_fixed = matches!(field, Field::Property(schema) if self.is_create_only(schema));
+            let obstacle = self.evidence.obstacle(&secret, part, found.is_credential);
+            let stays = obstacle.or(is_fixed.then_some(Obstacle::CreateOnly));
             self.found(&secret, found.numbers, stays);
             if stays.is_some() {
                 continue;
@@ -338,11 +375,13 @@ impl<'c> Cleaner<'c> {
         found.secret.or_else(|| self.redactor.secret(*found.numbers.first()?)).cloned()
     }
 
-    /// Whether the current property, or a part of it, is fixed when the resource is created.
+    /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
     fn is_create_only(&self, schema: &TypeSchema) -> bool {
         let at = self.path.iter().rposition(|segment| segment == "properties").map_or(0, |at| at + 1);
         let path = PropertyPath::new(self.path.get(at..).unwrap_or_default().iter().cloned());
-        schema.is_create_only(&path) || schema.is_conditional_create_only(&path)
+        schema.is_create_only(&path)
+            || schema.is_conditional_create_only(&path)
+            || facts(&schema.type_name).generator == Some(path.top())
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::cleaner::{Cleaner, Field, Finding, Obstacle};
+use super::evidence::Evidence;
 use crate::secrets::redactor::Redactor;
 use crate::value::{Node, Secret};
 
@@ -32,8 +33,13 @@ const NAMES: [&str; 14] = [
 /// Replaces the plaintexts in a document. Returns the findings, and the new document unless it is as it was.
 ///
 /// A document that is not JSON, such as the text of a plan, is one text.
-pub fn clean(body: &[u8], redactor: &Redactor, lost: &BTreeSet<Secret>) -> (Vec<Finding>, Option<Vec<u8>>) {
-    let mut cleaner = Cleaner::new(redactor, lost);
+pub fn clean(
+    body: &[u8],
+    redactor: &Redactor,
+    lost: &BTreeSet<Secret>,
+    evidence: &Evidence,
+) -> (Vec<Finding>, Option<Vec<u8>>) {
+    let mut cleaner = Cleaner::new(redactor, lost, evidence);
     let Ok(document) = serde_json::from_slice::<Value>(body) else {
         let text = String::from_utf8_lossy(body);
         let replaced = written(&text, &mut cleaner);
@@ -103,7 +109,7 @@ mod tests {
         let secret = Secret::own("{{resolve:secretsmanager:s}}");
         let redactor = Redactor::new([KnownSecret { plain: "hunter2-db", secret: &secret }]);
         let clean = |body: &str| {
-            let (found, cleaned) = clean(body.as_bytes(), &redactor, &BTreeSet::new());
+            let (found, cleaned) = clean(body.as_bytes(), &redactor, &BTreeSet::new(), &Evidence::default());
             (found.len(), cleaned.map(|body| String::from_utf8(body).unwrap()))
         };
         let template =

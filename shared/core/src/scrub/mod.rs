@@ -8,7 +8,7 @@
 //!    [`clean`].
 //! 2. [`mod@template`] evaluates the template that is kept beside a record. It says which secret stands where.
 //! 3. [`record`] and [`document`] replace plaintexts by references, first where the template has a secret, then wherever
-//!    the value of a secret stands.
+//!    the value of a secret stands, unless the [`evidence`] says that it has come from elsewhere.
 //! 4. [`report`] says which secrets were found, since when, and whether they were rotated since.
 //!
 //! Nothing here has plaintexts of its own: they are in the [`Redactor`](crate::secrets::redactor::Redactor) that the
@@ -17,6 +17,7 @@
 pub mod clean;
 pub mod cleaner;
 pub mod document;
+pub mod evidence;
 pub mod inventory;
 pub mod record;
 pub mod report;

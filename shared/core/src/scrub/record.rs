@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
 use super::cleaner::{Cleaner, Field, Finding, Obstacle};
+use super::evidence::Evidence;
 use super::template::{Wanted, may_have_secrets};
 use crate::json::strings;
 use crate::name::{RecordKey, Region};
@@ -145,8 +146,9 @@ pub fn clean(
     wanted: &Wanted,
     redactor: &Redactor,
     lost: &BTreeSet<Secret>,
+    evidence: &Evidence,
 ) -> (Vec<Finding>, Option<Map<String, Value>>) {
-    let mut work = Work { cleaner: Cleaner::new(redactor, lost), wanted };
+    let mut work = Work { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
     let mut cleaned = Map::new();
     let mut notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
     notes.values_mut().for_each(|note| conceal_all(note, &mut |_, _| {}));
@@ -317,12 +319,18 @@ impl Work<'_> {
         if let Some(properties) = attempted {
             *properties = self.at("attempted", |this| this.value(properties, None, Field::Other));
         }
+        let is_of_cdkd = value["metadata"]["cdkd"].is_object();
         for (name, value) in fields {
             let known = name == "physicalId" || name == "properties" || IDENTITY.contains(&name.as_str());
             if known {
                 continue;
             }
             let cleaned = self.at(name, |this| match (name.as_str(), value) {
+                // A reference in the data of a handler would be sent as a text. And cdkd has masked the attributes of its own
+                // resources already, as far as they are not visible anyway.
+                ("attributes", _) if schema::is_custom(type_name) || is_of_cdkd => {
+                    this.value(value, None, Field::FromAws)
+                }
                 ("attributes" | "observedProperties", _) => {
                     this.value(value, Some(&properties), Field::FromAws)
                 }
@@ -391,7 +399,7 @@ mod tests {
             secrets.iter().map(|(plain, token)| ((*plain).to_owned(), Secret::own(*token))).collect();
         let redactor = Redactor::new(all.iter().map(|(plain, secret)| KnownSecret { plain, secret }));
         let record = object(record.clone());
-        let (found, cleaned) = clean(&record, wanted, &redactor, &BTreeSet::new());
+        let (found, cleaned) = clean(&record, wanted, &redactor, &BTreeSet::new(), &Evidence::default());
         let place = |finding: &Finding| {
             format!("{}{}", finding.place, if finding.stays.is_some() { "!" } else { "" })
         };
@@ -592,7 +600,7 @@ mod tests {
             "physicalId": "r", "resourceType": "Custom::R", "properties": {"Url": "x://old-value@host", "Host": "old-value"},
         }}});
         let wanted = wanted(&json!({"Url": format!("x://{DB}@host")}), &json!({}));
-        let (found, now) = clean(&object(record), &wanted, &Redactor::default(), &lost);
+        let (found, now) = clean(&object(record), &wanted, &Redactor::default(), &lost, &Evidence::default());
         let now = Value::Object(now.unwrap());
         assert_eq!(
             now["resources"]["R"]["properties"],
@@ -616,7 +624,8 @@ mod tests {
         let generated = generated_secrets(&record);
         assert_eq!(generated.len(), 1);
         let redactor = Redactor::new(generated.iter().map(|(secret, plain)| KnownSecret { plain, secret }));
-        let (found, now) = clean(&record, &Wanted::default(), &redactor, &BTreeSet::new());
+        let (found, now) =
+            clean(&record, &Wanted::default(), &redactor, &BTreeSet::new(), &Evidence::default());
         let now = now.unwrap();
         assert_eq!(found.len(), 3);
         assert_eq!(now["resources"]["Client"]["attributes"]["ClientSecret"], "***");

@@ -31,7 +31,7 @@ pub enum Outcome {
     Cleaned,
     /// Secrets in plain text were found by a dry run.
     Found,
-    /// A secret still stands in plain text, because it is a part of a name.
+    /// A secret still stands in plain text, because it is a part of a name or of the deployed app.
     Left,
     /// Nobody knows whether the stack is clean.
     NotExamined,
@@ -125,6 +125,8 @@ pub struct Findings {
     secrets: BTreeMap<(String, String), FoundSecret>,
     /// Whether any plaintext stays.
     pub left: bool,
+    /// The first place at which the value of each secret stands by chance, by the reference.
+    by_chance: BTreeMap<String, String>,
 }
 
 impl Findings {
@@ -142,6 +144,10 @@ impl Findings {
         is_newest: impl Fn(usize) -> Option<bool>,
     ) {
         for Finding { secret, numbers, place, stays } in found {
+            if *stays == Some(Obstacle::Chance) {
+                self.by_chance.entry(reference(secret)).or_insert_with(|| place.clone());
+                continue;
+            }
             self.left |= stays.is_some();
             let reference = reference(secret);
             let region = secret.region.as_deref().unwrap_or(region).to_owned();
@@ -169,6 +175,25 @@ impl Findings {
                 }),
             }
         }
+    }
+
+    pub fn has_matches_by_chance(&self) -> bool {
+        !self.by_chance.is_empty()
+    }
+
+    /// Returns the warning about the secrets whose values stand somewhere by chance, if there are any.
+    pub fn warning(&self, owner: &Owner) -> Option<String> {
+        // The documents of a run only repeat those of its stacks.
+        let Owner::Stack(key) = owner else { return None };
+        let matches: Vec<String> =
+            self.by_chance.iter().map(|(reference, place)| format!("`{reference}` at `{place}`")).collect();
+        self.has_matches_by_chance().then(|| {
+            format!(
+                "{key} has values that count as settings, and stay: {}; {}",
+                matches.join(", "),
+                Obstacle::Chance.remedy()
+            )
+        })
     }
 
     /// Adds what an earlier try has found and removed.

@@ -1,6 +1,7 @@
 //! Tells a secret that has leaked from a value that matches by chance. Teams keep regions, stages and names beside their passwords.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use serde_json::Value;
 
@@ -54,6 +55,12 @@ pub(crate) fn is_common(text: &str) -> bool {
         && (is_word || text.iter().all(u8::is_ascii_uppercase) || text.iter().all(u8::is_ascii_digit))
 }
 
+/// Whether a part of a text has letters next to it, as `prod` has in `products`.
+pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
+    text.get(..part.start).is_some_and(|before| before.ends_with(char::is_alphabetic))
+        || text.get(part.end..).is_some_and(|after| after.starts_with(char::is_alphabetic))
+}
+
 /// Whether a field of a JSON secret is surely a credential. Any other field may be a setting.
 pub(super) fn is_credential(key: &str, value: &str) -> bool {
     const ENDINGS: [&str; 14] = [
@@ -80,19 +87,15 @@ pub(super) fn is_credential(key: &str, value: &str) -> bool {
         || value.split(['-', '_', '/', ':', '.', ' ']).any(looks_generated)
 }
 
-/// Whether a word is a long hexadecimal number, or changes between small letters and other signs more often than a name does.
+/// Whether a long word changes between small letters and other signs more often than a name does.
 fn looks_generated(word: &str) -> bool {
-    if word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return word.len() >= 32;
-    }
-
     let runs: Vec<usize> = word
         .split(|letter: char| !letter.is_ascii_lowercase())
         .map(str::len)
         .filter(|length| *length > 0)
         .collect();
     let has_short_runs = runs.len() >= 4 && runs.iter().sum::<usize>() * 2 < runs.len() * 5;
-    has_short_runs && word.contains(|letter: char| letter.is_ascii_uppercase())
+    word.len() >= 12 && has_short_runs && word.contains(|letter: char| letter.is_ascii_uppercase())
 }
 
 #[cfg(test)]
@@ -108,6 +111,7 @@ mod tests {
         }
         let settings = [
             ("user", "db_admin"),
+            ("pool", "us-east-1_aBcDeFgHi"),
             ("bucket", "shop-files8e6940b8-1a2b3c4d5e6f"),
             ("role", "Shop-HandlerServiceRoleFCDC14AE-1X2Y3Z"),
             ("tokenUrl", "https://login.example.com/token"),

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::attribute_store::is_kept;
-use super::chance::{KnownTexts, is_arn, is_common, is_credential};
+use super::chance::{KnownTexts, is_arn, is_common, is_credential, is_inside_word};
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
 use super::reference::{Reference, parse};
@@ -73,6 +73,16 @@ impl Known {
     fn is_credential(&self) -> bool {
         key_of(&self.secret).is_none_or(|key| is_credential(key, self.forms.plain()))
     }
+
+    fn is_credential_at(&self, text: &str, range: &Range<usize>) -> bool {
+        let plain = self.forms.plain().trim_end();
+        let part = text.get(range.clone()).unwrap_or_default();
+        let has_ellipsis =
+            text.get(range.end..).is_some_and(|after| after.starts_with("...") || after.starts_with('…'));
+        let only_begins_alike = part.len() < plain.len() && plain.starts_with(part) && !has_ellipsis;
+
+        self.is_credential() && !only_begins_alike
+    }
 }
 
 /// A place in a text that has a plaintext.
@@ -82,6 +92,8 @@ pub(crate) struct Found<'r> {
     pub secret: Option<&'r Secret>,
     /// Whether the text has the plaintext there as it is, and not in another form.
     pub exact: bool,
+    /// Whether it is surely a credential. A field of a secret may be a setting, and many URLs and ARNs begin alike.
+    pub is_credential: bool,
     /// The positions of the secrets among those with which the redactor was made.
     pub numbers: Vec<usize>,
 }
@@ -121,11 +133,7 @@ impl Redactor {
     fn is_harmless(&self, text: &str, range: &Range<usize>) -> bool {
         let Some(visible) = &self.visible else { return false };
         let part = text.get(range.clone()).unwrap_or_default();
-        let is_inside_word =
-            text.get(..range.start).is_some_and(|before| before.ends_with(char::is_alphabetic))
-                || text.get(range.end..).is_some_and(|after| after.starts_with(char::is_alphabetic));
-
-        is_arn(text) || visible.contains(part) || is_common(part) && is_inside_word
+        is_arn(text) || visible.contains(part) || is_common(part) && is_inside_word(text, range)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -210,15 +218,9 @@ impl Redactor {
         starts.flatten().collect()
     }
 
-    /// Returns the secret whose plaintext has this digest, with the position of the plaintext among those with which the
-    /// redactor was made.
-    pub(crate) fn with_digest(
-        &self,
-        wanted: &str,
-        digest: impl Fn(&str) -> String,
-    ) -> Option<(&Secret, usize)> {
-        let found = self.secrets.iter().find(|known| digest(known.forms.plain()) == wanted);
-        found.map(|known| (&known.secret, known.number))
+    /// Returns the plaintext that has this digest.
+    pub(crate) fn with_digest(&self, wanted: &str, digest: impl Fn(&str) -> String) -> Option<&str> {
+        self.secrets.iter().map(|known| known.forms.plain()).find(|plain| digest(plain) == wanted)
     }
 
     /// Returns a secret by its position among those with which the redactor was made.
@@ -256,8 +258,10 @@ impl Redactor {
             let mut end = range.end;
             let mut owner = Some(&known.secret);
             let mut numbers = vec![known.number];
+            let mut is_credential = known.is_credential_at(text, range);
             next += 1;
             while let Some((other, known)) = found.get(next).filter(|(other, _)| other.start < end) {
+                is_credential |= known.is_credential_at(text, other);
                 // An occurrence inside of a longer one is a part of the longer plaintext.
                 let inside = other.end <= end && (other.start, other.end) != (range.start, end);
                 if !inside && owner != Some(&known.secret) {
@@ -274,7 +278,7 @@ impl Redactor {
             }
             let range = range.start..end;
             let exact = text.get(range.clone()) == Some(known.forms.plain());
-            joined.push(Found { range, secret: owner, exact, numbers });
+            joined.push(Found { range, secret: owner, exact, is_credential, numbers });
         }
         joined
     }

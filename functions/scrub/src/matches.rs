@@ -1,0 +1,98 @@
+//! Finds the values of secrets in the objects of a unit, and reads the evidence that says which of them are leaks.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use cdkd_aws::Invocation;
+use cdkd_core::Result;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::scrub::inventory::{Kind, StoredObject};
+use cdkd_core::scrub::report::Findings;
+
+use crate::examine::{Body, Examiner, Knowledge};
+
+#[derive(Default)]
+pub(crate) struct Matches {
+    pub findings: Findings,
+    /// The objects that have more than matches by chance.
+    pub with_secrets: Vec<StoredObject>,
+}
+
+/// `stacks` are those whose values the objects may have.
+pub(crate) async fn find_matches(
+    examiner: &Examiner<'_>,
+    bodies: &[Body],
+    stacks: &BTreeSet<RecordKey>,
+    region: &Region,
+    knowledge: &mut Knowledge,
+) -> Result<Matches> {
+    if knowledge.secrets.redactor.is_empty() && knowledge.secrets.lost.is_empty() {
+        return Ok(Matches::default());
+    }
+
+    // Mostly there is no match, or only one of a setting in what cdkd has written. Then nothing more has to be read.
+    let matches = search(examiner, bodies, region, knowledge).await?;
+    let may_have_leaked =
+        matches.findings.has_matches_by_chance() && knowledge.evidence.has_foreign_records();
+    if matches.findings.is_empty() && !may_have_leaked {
+        return Ok(matches);
+    }
+
+    let invocation = examiner.invocation;
+    for key in stacks {
+        knowledge.evidence.add_stack(&current_documents(invocation, key).await?, &invocation.settings.prefix);
+    }
+    search(examiner, bodies, region, knowledge).await
+}
+
+/// Searches each object, and adds those with any match to the evidence.
+async fn search(
+    examiner: &Examiner<'_>,
+    bodies: &[Body],
+    region: &Region,
+    knowledge: &mut Knowledge,
+) -> Result<Matches> {
+    let mut matches = Matches::default();
+    for (object, body) in bodies {
+        let body = match body {
+            Some(body) => Some(Cow::Borrowed(body)),
+            None => examiner.body(object).await?.map(Cow::Owned),
+        };
+        let (Some(body), Some(kind)) = (body, Kind::of(&object.key, &examiner.invocation.settings.prefix))
+        else {
+            continue;
+        };
+
+        let (found, _) = knowledge.clean(&kind, object, &body)?;
+        if found.is_empty() {
+            continue;
+        }
+        knowledge.evidence.add_version(&kind, &body);
+        matches.findings.add(object, &found, region.as_str(), |number| knowledge.secrets.is_newest(number));
+        if found.iter().any(|finding| !finding.is_by_chance()) {
+            matches.with_secrets.push(object.clone());
+        }
+    }
+    Ok(matches)
+}
+
+/// Reads the records, the revisions and the kept templates of a stack and its nested stacks.
+async fn current_documents(invocation: &Invocation, root: &RecordKey) -> Result<Vec<(String, Vec<u8>)>> {
+    let store = &invocation.aws.store;
+    let settings = &invocation.settings;
+
+    let listed = store.list(&settings.state_bucket, &root.templates(&settings.prefix)).await?;
+    let mut places: Vec<String> = listed.into_iter().map(|object| object.key).collect();
+    places.retain(|place| matches!(Kind::of(place, &settings.prefix), Some(Kind::Revision(_))));
+    for key in invocation.state.records().nested(root).await?.iter().chain([root]) {
+        places.extend([key.state(&settings.prefix), key.kept_template(&settings.prefix)]);
+    }
+
+    let mut documents = Vec::new();
+    for place in places {
+        if let Some(object) = store.get(&settings.state_bucket, &place).await? {
+            documents.push((place, object.body));
+        }
+    }
+    Ok(documents)
+}

@@ -1,0 +1,249 @@
+//! Decides why the value of a secret stands in a document, so that a scrub keeps the meaning of an app (requirement S26).
+//!
+//! cdkd writes a reference wherever a secret flows. So a value in its own documents has come from the app, from AWS or from a
+//! handler, and only another tool can have leaked it. A reference in the place of what the app deploys would mean something else
+//! as soon as the secret changes.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::cleaner::Obstacle;
+use super::inventory::Kind;
+use crate::json;
+use crate::name::{Account, RecordKey, Region};
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath};
+use crate::secrets::chance::{KnownTexts, is_arn, is_common};
+use crate::secrets::dynamic_reference::find_all;
+use crate::state::{Record, ResourceState};
+use crate::value::Secret;
+
+/// What the documents of a stack and its producers say about where texts come from.
+#[derive(Clone, Default)]
+pub struct Evidence {
+    /// What AWS shows to everybody: the account, the region, and the identifiers and attributes that it has chosen.
+    public: KnownTexts,
+    /// What a deploy of the same app starts from: its templates and parameters, and the attributes of handlers that they use.
+    inputs: KnownTexts,
+    /// The properties and outputs that the last deploy has computed.
+    computed: KnownTexts,
+    /// All that has another source than a secret, also in earlier deploys.
+    explained: KnownTexts,
+    /// What other tools have written into records.
+    foreign: KnownTexts,
+    has_foreign_records: bool,
+    /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
+    in_outputs: BTreeSet<String>,
+    /// The references whose plaintexts were found in the stacks of a run.
+    pub leaked: BTreeSet<String>,
+}
+
+impl Evidence {
+    pub fn new(account: &Account, region: &Region) -> Self {
+        let mut evidence = Self::default();
+        for text in [account.as_str(), region.as_str(), region.partition().url_suffix] {
+            evidence.public.add(text);
+        }
+        evidence
+    }
+
+    pub const fn has_foreign_records(&self) -> bool {
+        self.has_foreign_records
+    }
+
+    /// Returns why a match has to stay, or `None` if it is a leak that can be removed.
+    pub(super) fn obstacle(&self, secret: &Secret, part: &str, is_credential: bool) -> Option<Obstacle> {
+        if secret.minted.is_some() {
+            return self.inputs.contains(part).then_some(Obstacle::InApp);
+        }
+        if self.public.contains(part) {
+            return Some(Obstacle::Chance);
+        }
+
+        let is_from_other_tool = self.foreign.contains(part) || self.leaked.contains(&secret.token);
+        if !is_credential || is_common(part) {
+            let may_have_leaked = is_credential || is_from_other_tool && !is_common(part);
+            return (!may_have_leaked || self.explained.contains(part)).then_some(Obstacle::Chance);
+        }
+
+        let may_be_imported = self.foreign.contains(part) || self.in_outputs.contains(&secret.token);
+        let is_deployed = self.inputs.contains(part) || self.computed.contains(part) && !may_be_imported;
+        is_deployed.then_some(Obstacle::InApp)
+    }
+
+    /// Adds any version of any document.
+    pub fn add_version(&mut self, kind: &Kind, body: &[u8]) {
+        let document = || serde_json::from_slice::<Value>(body).unwrap_or_default();
+        let record = match kind {
+            Kind::Revision(_) => return self.explained.add_all(&document()),
+            Kind::Record(key) => Record::parse(body, key).ok(),
+            Kind::OldRecord(_) => None,
+            _ => return,
+        };
+
+        let document = document();
+        // The first versions of cdkd wrote no checksum.
+        let is_own = |record: &Record| {
+            record.is_intact() || record.deploy().is_some() && document["checksum"].is_null()
+        };
+        let states = record.iter().flat_map(Record::resources).map(|(_, state)| state);
+        if record.as_ref().is_some_and(is_own) {
+            self.explained.add_all(&document);
+            self.public.add_all(&document["stackName"]);
+            states.for_each(|state| add_chosen_by_aws(&mut self.public, state));
+            return;
+        }
+
+        self.has_foreign_records = true;
+        self.foreign.add_all(&document);
+        self.explained.add_all(&document["stackName"]);
+        for state in states {
+            add_chosen_by_aws(&mut self.explained, state);
+            add_fixed_properties(&mut self.explained, state);
+        }
+    }
+
+    /// Adds what is deployed of a stack. `documents` are its current records, revisions and templates, with their keys.
+    pub fn add_stack(&mut self, documents: &[(String, Vec<u8>)], prefix: &str) {
+        let mut records: Vec<(RecordKey, Record)> = Vec::new();
+        for (place, body) in documents {
+            let Some(kind) = Kind::of(place, prefix) else { continue };
+            self.add_version(&kind, body);
+            if let Kind::Record(key) = kind
+                && let Ok(record) = Record::parse(body, &key)
+            {
+                records.push((key, record));
+            }
+        }
+
+        let mut sources = BTreeSet::new();
+        let mut has_revision = false;
+        for (key, record) in &records {
+            let Some(deploy) = record.deploy() else { continue };
+            has_revision |= deploy.revision.is_some();
+            sources.insert(
+                deploy
+                    .revision
+                    .map_or_else(|| key.kept_template(prefix), |digest| key.revision(prefix, &digest)),
+            );
+        }
+        let deployed = documents.iter().filter(|(place, _)| sources.contains(place));
+        let deployed: Value =
+            deployed.filter_map(|(_, body)| serde_json::from_slice::<Value>(body).ok()).collect();
+        self.add_input(&deployed);
+
+        let templates = deployed.to_string();
+        for (_, record) in &records {
+            self.add_used_attributes(record, &templates);
+
+            let outputs = Value::Object(record.outputs());
+            self.in_outputs
+                .extend(json::strings(&outputs).flat_map(find_all).map(|token| token.text.to_owned()));
+            if has_revision && record.is_intact() {
+                self.computed.add_all(&outputs);
+                record.resources().for_each(|(_, state)| self.computed.add_all(state.properties()));
+            }
+        }
+    }
+
+    fn add_input(&mut self, input: &Value) {
+        self.inputs.add_all(input);
+        self.explained.add_all(input);
+    }
+
+    /// Nobody can ask a handler again, so an attribute in use must not be masked.
+    fn add_used_attributes(&mut self, record: &Record, templates: &str) {
+        for (id, state) in record.resources().filter(|(_, state)| schema::is_custom(state.resource_type())) {
+            for (name, value) in state.attributes() {
+                if templates.contains(&format!("{},\"{name}", json!(id)))
+                    || templates.contains(&format!("{id}.{name}"))
+                {
+                    self.add_input(&value);
+                }
+            }
+        }
+    }
+}
+
+/// Adds the identifier of a resource, its ARNs, and its other attributes unless it has got a secret.
+fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
+    for arn in state.stored_attributes().into_iter().flat_map(json::strings).filter(|text| is_arn(text)) {
+        texts.add(arn);
+    }
+    if schema::is_custom(state.resource_type()) {
+        return;
+    }
+
+    texts.add(state.physical_id());
+    let Some(schema) = schema::lookup(state.resource_type()) else { return };
+    if !state.lifted().secrets().is_empty() {
+        return;
+    }
+    for (name, value) in state.attributes() {
+        if schema.read_only.iter().any(|path| path.top() == name) {
+            texts.add_all(&value);
+        }
+    }
+}
+
+/// Adds the properties whose change would make any tool replace the resource, or generate a new secret.
+fn add_fixed_properties(texts: &mut KnownTexts, state: &ResourceState) {
+    let schema = schema::lookup(state.resource_type()).unwrap_or_default();
+    let fixed = schema.create_only.iter().chain(&schema.conditional_create_only).map(PropertyPath::top);
+    for name in fixed.chain(facts(state.resource_type()).generator) {
+        texts.add_all(&state.properties()[name]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::digest::Digest;
+
+    #[test]
+    fn s26_only_what_the_app_does_not_deploy_is_a_leak() {
+        let key = RecordKey::parse("Shop", "us-east-1").unwrap();
+        let revision = |value: Value| {
+            let body = json!({ "templates": { "": value } }).to_string().into_bytes();
+            (key.revision("cdkd", &Digest::of(&body)), body)
+        };
+        let earlier = revision(json!("typed-earlier"));
+        let deployed = revision(json!(["typed-now", { "Fn::GetAtt": ["Lookup", "Used"] }]));
+        let record = json!({
+            "version": 9, "stackName": "Shop", "region": "us-east-1", "outputs": {}, "lastModified": 1,
+            "deploy": { "stackId": "id", "revision": Digest::of(&deployed.1) },
+            "resources": {
+                "Files": { "resourceType": "AWS::S3::Bucket", "physicalId": "shop-files-1", "properties": {} },
+                "Lookup": {
+                    "resourceType": "Custom::Lookup", "physicalId": "l", "properties": {},
+                    "attributes": { "Used": "in-use", "Other": "not-needed" },
+                },
+            },
+        });
+
+        let mut evidence = Evidence::new(&"123456789012".parse().unwrap(), &key.region);
+        evidence
+            .add_stack(&[(key.state("cdkd"), record.to_string().into_bytes()), earlier, deployed], "cdkd");
+        evidence.add_version(
+            &Kind::Record(key),
+            br#"{"version": 8, "outputs": {"A": "by-a-tool", "B": "typed-now"}}"#,
+        );
+
+        let chance = Some(Obstacle::Chance);
+        let table = [
+            ("us-east-1", chance, chance),
+            ("shop-files-1", chance, chance),
+            ("typed-now", chance, Some(Obstacle::InApp)),
+            ("in-use", chance, Some(Obstacle::InApp)),
+            ("typed-earlier", chance, None),
+            ("not-needed", chance, None),
+            ("by-a-tool", None, None),
+        ];
+        for (part, as_setting, as_credential) in table {
+            let found =
+                [false, true].map(|is_credential| evidence.obstacle(&Secret::own("s"), part, is_credential));
+            assert_eq!(found, [as_setting, as_credential], "{part}");
+        }
+    }
+}
