@@ -918,8 +918,18 @@ Resources:
                 Resource:
                   - !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/*"
                   - !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:changeSet/cdkd-adopt-*"
-              # The update only sets the policies of resources, and the stack is deleted without any of them. So nothing but
-              # CloudFormation is called.
+              # In a stack without a role, CloudFormation manages the temporary secret for attributes with this one.
+              - Sid: Probes
+                Effect: Allow
+                Action:
+                  - secretsmanager:CreateSecret
+                  - secretsmanager:DeleteSecret
+                  - secretsmanager:DescribeSecret
+                  - secretsmanager:GetSecretValue
+                  - secretsmanager:TagResource
+                  - secretsmanager:UpdateSecret
+                Resource: !Sub "arn:${AWS::Partition}:secretsmanager:*:${AWS::AccountId}:secret:cdkd-attributes/*"
+              # Otherwise the update only sets the policies of resources, and the stack is deleted without any of them.
               - Sid: Stacks
                 Effect: Allow
                 Action:
@@ -1745,6 +1755,11 @@ Resources:
                 Effect: Allow
                 Action: [secretsmanager:CreateSecret, secretsmanager:PutSecretValue, secretsmanager:DeleteSecret]
                 Resource: !Sub "arn:${AWS::Partition}:secretsmanager:*:${AWS::AccountId}:secret:cdkd-attributes/*"
+              # An attribute that an output of an adopted stack shows needs no such secret.
+              - Sid: AdoptedOutputs
+                Effect: Allow
+                Action: cloudformation:DescribeStacks
+                Resource: !Sub "arn:${AWS::Partition}:cloudformation:*:${AWS::AccountId}:stack/*"
               # An alarm interrupts an apply. Composite alarms can be read only with a permission for all resources.
               - Sid: Alarms
                 Effect: Allow

@@ -17,7 +17,9 @@ use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::exports::Published;
 use cdkd_core::run::RunOperation;
+use cdkd_core::run::documents::adoption::ProbedResource;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::secrets::attribute_store;
 use cdkd_core::secrets::comparison::{Comparison, UndecidedValue};
 use cdkd_core::services::Operation;
 use cdkd_core::state::{Record, ResourceState};
@@ -181,6 +183,24 @@ impl Host for AwsHost<'_> {
                 .reader
                 .conceal_attributes(attributes, &self.context.flow(address), &store)
                 .await
+        })
+    }
+
+    fn read_probes<'a>(
+        &'a self,
+        logical_id: &'a str,
+        mut probed: ProbedResource<'a>,
+    ) -> Pending<'a, Result<Map<String, Value>>> {
+        let Session { invocation, key, nonce, .. } = self.context.session;
+        Box::pin(async move {
+            for stack_id in &probed.stacks {
+                for value in invocation.cloudformation.output_values(&key.region, stack_id).await? {
+                    probed.visible.add(&value);
+                }
+            }
+
+            let store = attribute_store::name(&format!("{key} {logical_id} {nonce}"));
+            self.context.secrets.reader.conceal_probes(&probed, &store).await
         })
     }
 

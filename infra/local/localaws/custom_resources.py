@@ -1,16 +1,14 @@
-"""CloudFormation: where the handlers of custom resources respond, and what outputs show of their responses.
+"""CloudFormation: where the handlers of custom resources respond.
+
+Outputs show their data also with ``NoEcho``, as measured in https://github.com/go-to-k/cdkd/issues/2274.
 
 Source: AWS CloudFormation User Guide, "Custom resource request and response reference".
 """
 
 from __future__ import annotations
 
-import json
 import os
-import re
 from typing import Any
-
-_MASK = "*****"
 
 
 def _respond_at_endpoint() -> None:
@@ -20,35 +18,25 @@ def _respond_at_endpoint() -> None:
     custom_resource._gateway_url = lambda: os.environ["AWS_ENDPOINT_URL"]
 
 
-def _mask_hidden_data() -> None:
-    """Lets outputs show asterisks for the data of a response with ``NoEcho``."""
-    from ministack.services.cloudformation import custom_resource, stacks
+def _join_only_texts() -> None:
+    """A handler may return lists and objects, which ``Fn::Join`` refuses as items (User Guide, "Fn::Join")."""
+    from ministack.services.cloudformation import engine
 
-    hidden: set[tuple[str, str]] = set()
-    deliver = custom_resource.deliver_response
-    resolve = stacks._resolve_stack_outputs
+    resolve = engine._resolve_refs
 
-    def deliver_response(token: str, response: dict[str, Any]) -> Any:
-        resource = (response.get("StackId", ""), response.get("LogicalResourceId", ""))
-        if response.get("NoEcho"):
-            hidden.add(resource)
-        else:
-            hidden.discard(resource)
-        return deliver(token, response)
+    def resolve_strictly(value: Any, *context: Any, **named: Any) -> Any:
+        if not isinstance(value, dict) or "Fn::Join" not in value:
+            return resolve(value, *context, **named)
 
-    def resolve_outputs(declared: dict[str, Any], *context: Any) -> Any:
-        outputs, exports = resolve(declared, *context)
-        stack_id = context[-1]
-        for output in outputs:
-            sources = re.findall(r'"Fn::GetAtt": \[?"(\w+)', json.dumps(declared[output["OutputKey"]]))
-            if any((stack_id, logical_id) in hidden for logical_id in sources):
-                output["OutputValue"] = _MASK
-        return outputs, exports
+        delimiter, expression = value["Fn::Join"]
+        items = resolve_strictly(expression, *context, **named)
+        if isinstance(items, dict) or any(isinstance(item, list | dict) for item in items):
+            raise ValueError("Template error: Fn::Join needs a list of strings")
+        return resolve({"Fn::Join": [delimiter, items]}, *context, **named)
 
-    custom_resource.deliver_response = deliver_response
-    stacks._resolve_stack_outputs = resolve_outputs
+    engine._resolve_refs = resolve_strictly
 
 
 def install() -> None:
+    _join_only_texts()
     _respond_at_endpoint()
-    _mask_hidden_data()

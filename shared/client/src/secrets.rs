@@ -1,11 +1,12 @@
-//! Reads secrets with the credentials of the caller, for code that runs on the caller's machine.
+//! Uses secrets with the credentials of the caller: for code that runs on the caller's machine, and at the end of a release.
 
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials as _;
 use cdkd_core::Code;
-use cdkd_core::name::Region;
+use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::secrets::dynamic_reference::find_all;
 use cdkd_core::secrets::reference::{self, Reference};
+use cdkd_core::state::Record;
 use cdkd_core::value::Secret;
 use serde_json::{Value, json};
 
@@ -59,6 +60,30 @@ impl Client {
             Value::Null => Err(not_found("is binary, or lacks the key")),
             other => Ok(other.to_string()),
         }
+    }
+
+    /// Returns the names of the attribute stores of a stack and its nested stacks.
+    ///
+    /// # Errors
+    /// Fails if its records cannot be read.
+    pub async fn attribute_stores(&self, key: &RecordKey) -> Result<Vec<String>> {
+        let records = self.records(key).await?;
+        let states = records.values().flat_map(Record::resources);
+        Ok(states.filter_map(|(_, state)| state.attribute_store()).map(str::to_owned).collect())
+    }
+
+    /// Deletes an attribute store of a stack that CloudFormation has got back.
+    ///
+    /// # Errors
+    /// Fails if AWS refuses.
+    pub async fn delete_attribute_store(&self, name: &str, region: &Region) -> Result<()> {
+        let input = json!({ "SecretId": name, "ForceDeleteWithoutRecovery": true });
+        let response =
+            cdkd_http::json(&self.config, region, "secretsmanager", "secretsmanager.DeleteSecret", &input)
+                .await;
+        response
+            .map(drop)
+            .map_err(|failure| Error::of_failure(failure, &format!("delete the unused secret `{name}`")))
     }
 
     /// Returns the credentials with which this client signs its requests.

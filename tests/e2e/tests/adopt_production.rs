@@ -5,10 +5,11 @@
 use cdkd_e2e::{App, Stack, World, says, setting, world};
 use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::{Json, Query};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::adopt::{adopt, deploy_with_cloudformation, status};
 use crate::command::folder;
+use crate::masked::attribute_stores;
 use crate::release::release;
 
 /// Creates a stack with CloudFormation.
@@ -69,45 +70,50 @@ pub(crate) fn lookup() -> Value {
 }
 
 #[test]
-fn attributes_of_custom_resources_are_learned_without_their_handlers_unless_they_are_secret() {
+fn s27_attributes_of_custom_resources_are_usable_after_an_adoption_and_not_stored() {
     let world = world();
     let name = "AdoptCustom";
-    let mut resources = lookup();
-    resources["Host"] = setting(&attribute("Lookup", "Host"));
-    resources["Zones"] = setting(&json!({ "Fn::Join": ["+", attribute("Lookup", "Zones")] }));
-    resources["Login"] = setting(&attribute("Lookup", "AdminPassword"));
-    resources["Unused"] = setting(&json!({ "Fn::If": ["Never", attribute("Lookup", "Absent"), "none"] }));
-    // The template has room for two more outputs.
-    let outputs: Map<_, _> = (0..198).map(|number| (format!("O{number}"), json!({ "Value": "x" }))).collect();
-    let conditions = json!({ "Never": { "Fn::Equals": ["a", "b"] } });
-    let mut template = json!({ "Conditions": conditions, "Resources": resources, "Outputs": outputs });
+    let stores = attribute_stores(&world);
+    let password = attribute("Lookup", "AdminPassword");
+    let uses = [
+        ("Host", attribute("Lookup", "Host")),
+        ("Zones", json!({ "Fn::Join": ["+", attribute("Lookup", "Zones")] })),
+        ("Part", json!({ "Fn::Select": [1, { "Fn::Split": ["-", password] }] })),
+        ("Encoded", json!({ "Fn::Base64": { "Fn::Join": ["=", ["KEY", password]] } })),
+        ("Unused", json!({ "Fn::If": ["Never", attribute("Lookup", "Absent"), "none"] })),
+    ];
+    let mut template =
+        json!({ "Conditions": { "Never": { "Fn::Equals": ["a", "b"] } }, "Resources": lookup() });
+    for (id, expression) in &uses {
+        template["Resources"][id] = setting(expression);
+    }
     create(&world, name, &template);
 
-    assert!(dry_run(&world, &[name]).says("`AdminPassword` of `AdoptCustom.Lookup` stays unknown"));
     let run = adopt(&world, &[name]);
     assert_eq!(run.word(), "deployed", "{}", run.outcome);
     assert_eq!(status(world.aws.api(), name), None);
-    let host = value(&world, name, "Host");
-    assert_eq!(world.row(name, "Host")["properties"]["Value"], host);
-    assert_eq!(world.row(name, "Zones")["properties"]["Value"], value(&world, name, "Zones"));
-    assert_eq!(world.find(value(&world, name, "Login").as_str().unwrap()), Vec::<String>::new());
     assert_eq!(world.deploy(Stack::new(name, &template)).word(), "unchanged");
 
-    template["Resources"]["Copy"] = setting(&attribute("Lookup", "Host"));
+    // Each call of the handler would return other values.
+    let adopted = uses.clone().map(|(id, _)| value(&world, name, id));
+    for (id, expression) in &uses {
+        template["Resources"][format!("{id}Copy")] = setting(expression);
+    }
     world.deploy(Stack::new(name, &template));
-    assert_eq!(value(&world, name, "Copy"), host, "the handler has not run");
-    template["Resources"]["Second"] = setting(&attribute("Lookup", "AdminPassword"));
-    let refused = world.try_deploy(Stack::new(name, &template)).refused("IntrinsicResolutionRefusalError");
-    assert!(refused["hint"].as_str().unwrap().contains("makes the handler run"), "{refused}");
-    says(&refused, &["`AdminPassword` of the custom resource `Lookup`"]);
+    assert_eq!(uses.map(|(id, _)| value(&world, name, &format!("{id}Copy"))), adopted);
+    for hidden in &adopted[..4] {
+        assert_eq!(world.find(hidden.as_str().unwrap()), [""; 0]);
+    }
+
     template["Resources"]["Lookup"]["Properties"]["Again"] = json!("yes");
     world.deploy(Stack::new(name, &template));
-    assert_eq!(value(&world, name, "Second"), value(&world, name, "Login"));
+    assert_ne!(value(&world, name, "Host"), adopted[0]);
     world.destroy(name);
+    assert_eq!(attribute_stores(&world), stores);
 }
 
 #[test]
-fn an_unknown_attribute_hides_nothing_of_other_resources() {
+fn a_hidden_attribute_hides_nothing_of_other_resources() {
     let world = world();
     let name = "AdoptBeside";
     let mut resources = lookup();
@@ -121,7 +127,7 @@ fn an_unknown_attribute_hides_nothing_of_other_resources() {
 }
 
 #[test]
-fn an_attribute_that_its_handler_hides_stays_unknown() {
+fn s27_no_output_shows_an_attribute_and_a_release_leaves_no_secret() {
     let world = world();
     let name = "AdoptNoEcho";
     let mut resources = lookup();
@@ -129,12 +135,24 @@ fn an_attribute_that_its_handler_hides_stays_unknown() {
     *code = code.as_str().unwrap().replace("'lookup')", "'lookup', True)").into();
     resources["Host"] = setting(&attribute("Lookup", "Host"));
     create(&world, name, &json!({ "Resources": resources }));
-    let run = adopt(&world, &[name]);
-    assert!(run.word() == "deployed" && run.says("`Host` of `Lookup` stays unknown"), "{}", run.outcome);
-    let host = value(&world, name, "Host");
-    assert_eq!(world.find(host.as_str().unwrap()), Vec::<String>::new());
-    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
-    assert_eq!(value(&world, name, "Host"), host);
+    let stores = attribute_stores(&world);
+
+    let refusal =
+        world.rule(FaultRule::on("cloudformation", "DeleteStack").answer(403, "AccessDenied", "not now"));
+    adopt(&world, &[name]).refused("AccessDenied");
+    drop(refusal);
+    assert_eq!(ask(&world, "DescribeStacks", name, "Stacks/member/Outputs/member/OutputValue"), "");
+    assert_eq!(world.find(value(&world, name, "Host").as_str().unwrap()), [""; 0]);
+
+    for is_finished in [false, true] {
+        if is_finished {
+            adopt(&world, &[name]).output();
+        }
+        assert_ne!(attribute_stores(&world), stores);
+        let (succeeded, said) = release(&world, &[name, "--yes"]);
+        assert!(succeeded, "{said}");
+        assert_eq!(attribute_stores(&world), stores);
+    }
 }
 
 #[test]

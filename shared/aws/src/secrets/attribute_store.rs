@@ -5,11 +5,15 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use cdkd_core::Result;
 use cdkd_core::digest::Digest;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::run::documents::adoption::ProbedResource;
 use cdkd_core::secrets::attribute_store::AttributeStore;
 use cdkd_core::secrets::redactor::SecretFlow;
-use cdkd_core::value::Node;
+use cdkd_core::value::{Node, Text};
 use serde_json::{Map, Value, json};
 
 use super::plaintext::{Plaintext, wipe};
@@ -39,6 +43,26 @@ impl SecretReader {
         }
         let data = self.value(attributes, &BTreeMap::new())?;
         Ok(self.conceal_data(data, flow, store).await?.as_object().cloned())
+    }
+
+    /// Reads the attributes of an adopted resource, and moves to a store what may not go on record.
+    pub async fn conceal_probes(
+        &self,
+        probed: &ProbedResource<'_>,
+        store: &str,
+    ) -> Result<Map<String, Value>> {
+        let place = (self.region.clone(), probed.secret.to_owned(), None, None);
+        let probes = self.secret(&place, probed.secret).await?;
+        self.edit_store(store, |store| probed.conceal(probes.plain.reveal(), store)).await
+    }
+
+    /// Reads the attributes in a text, and returns that in Base64.
+    pub(super) async fn encode(&self, text: &Text) -> Result<Fetched> {
+        let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
+        reading.await?;
+
+        let live = Plaintext::new(self.text(text, &BTreeMap::new())?);
+        Ok(Fetched { plain: Plaintext::new(STANDARD.encode(live.reveal())), version: None })
     }
 
     /// Lets `edit` keep values in a store. It is created if there is none, and not even read if there is nothing to keep.

@@ -21,6 +21,7 @@ use std::rc::Rc;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region};
 use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
+use cdkd_core::secrets::attribute_store::text_to_encode;
 use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor, SecretFlow};
 use cdkd_core::secrets::reference::{self, Reference};
@@ -136,6 +137,9 @@ impl SecretReader {
     }
 
     async fn one(&self, secret: &Secret, version: Option<&str>) -> Result<Fetched> {
+        if let Some(text) = text_to_encode(secret) {
+            return self.encode(&text).await;
+        }
         if let Some(minted) = secret.minted.as_ref().filter(|minted| schema::is_custom(&minted.type_name)) {
             return self.no_echo_attribute(minted).await;
         }
@@ -213,7 +217,7 @@ impl SecretReader {
             Error::new(
                 Code::IntrinsicResolutionRefusalError,
                 format!(
-                    "`{attribute}` of the custom resource of type {type_name} is a secret that is not kept (`NoEcho`), or that an adoption has not learned: \
+                    "`{attribute}` of the custom resource of type {type_name} is not kept, because it is a secret (`NoEcho`) or was masked as one: \
                      only an execution in which its handler runs can use it"
                 ),
             )

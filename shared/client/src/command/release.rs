@@ -130,33 +130,21 @@ impl Release {
                 return Err(Error::of(Code::CannotRelease, message).hint("run the same command again"));
             }
         }
+        let mut attribute_stores = Vec::new();
+        for key in &on_record {
+            attribute_stores.extend(client.attribute_stores(key).await?);
+        }
         if !on_record.is_empty() {
             let execution = client.start(Machine::Destroy, &json!(forget)).await?;
             follow(&client, &execution, terminal).await?.succeeded()?;
         }
-        let mut waiting = keys;
-        while !waiting.is_empty() {
-            let mut left = Vec::new();
-            for key in &waiting {
-                terminal.status(&format!("CloudFormation gets the template of {key}"));
-                let others: Vec<RecordKey> = waiting.iter().filter(|other| *other != key).cloned().collect();
-                if client.finish_release(key, &others).await?.is_empty() {
-                    terminal.clear();
-                    terminal.print(&format!("{key} belongs to CloudFormation"));
-                } else {
-                    left.push(key.clone());
-                }
+        finish_all(&client, keys, terminal).await?;
+
+        // CloudFormation may read them until it has the template of the app.
+        for store in attribute_stores {
+            if let Err(error) = client.delete_attribute_store(&store, &region).await {
+                terminal.print(&format!("warning: {error}"));
             }
-            if left.len() == waiting.len() {
-                let names: Vec<&str> = left.iter().map(|key| key.stack.as_str()).collect();
-                let message = format!(
-                    "CloudFormation has the resources of {}, but cannot finish these stacks, because they import from each other in a cycle",
-                    names.join(", ")
-                );
-                return Err(Error::of(Code::CannotRelease, message)
-                    .hint("remove one of the imports from the app, and run `cdk deploy`"));
-            }
-            waiting = left;
         }
         Ok(())
     }
@@ -322,4 +310,33 @@ fn described(plan: &HandBack) -> String {
         format!("  + {name}  {type_name}  {effect}")
     }));
     lines.join("\n")
+}
+
+/// Gives each stack the template of its app, producers first.
+async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Terminal) -> Result<()> {
+    let mut waiting = keys;
+    while !waiting.is_empty() {
+        let mut left = Vec::new();
+        for key in &waiting {
+            terminal.status(&format!("CloudFormation gets the template of {key}"));
+            let others: Vec<RecordKey> = waiting.iter().filter(|other| *other != key).cloned().collect();
+            if client.finish_release(key, &others).await?.is_empty() {
+                terminal.clear();
+                terminal.print(&format!("{key} belongs to CloudFormation"));
+            } else {
+                left.push(key.clone());
+            }
+        }
+        if left.len() == waiting.len() {
+            let names: Vec<&str> = left.iter().map(|key| key.stack.as_str()).collect();
+            let message = format!(
+                "CloudFormation has the resources of {}, but cannot finish these stacks, because they import from each other in a cycle",
+                names.join(", ")
+            );
+            return Err(Error::of(Code::CannotRelease, message)
+                .hint("remove one of the imports from the app, and run `cdk deploy`"));
+        }
+        waiting = left;
+    }
+    Ok(())
 }

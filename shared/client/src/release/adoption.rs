@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aws_sdk_cloudformation::types::{
     ChangeAction, EvaluationType, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
 };
-use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
+use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::json;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::{Deployed, check_releasable};
@@ -14,7 +14,9 @@ use cdkd_core::revision::Revision;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::{NESTED, id};
 use cdkd_core::template::for_cloudformation::pins::{pinned, unpinned};
-use cdkd_core::template::for_cloudformation::{StackProtection, is_being_adopted, is_no_change, original};
+use cdkd_core::template::for_cloudformation::{
+    StackProtection, is_being_adopted, is_no_change, original, probes,
+};
 use serde_json::{Map, Value};
 
 use super::change_sets::{Settings, change_set_name};
@@ -109,7 +111,7 @@ impl<'c> ReleasedStack<'c> {
             return Err(refusal());
         }
         for (path, stack) in self.tree().await? {
-            let adopted = unpinned(&stack.template().await?.unwrap_or_default());
+            let adopted = unpinned(&original(&stack.template().await?.unwrap_or_default()));
             if revision
                 .templates
                 .get(&path)
@@ -143,8 +145,10 @@ impl<'c> ReleasedStack<'c> {
         let settings = Settings::previous(found, &template);
         let update = update.set_parameters(Some(settings.parameters)).set_tags(settings.tags);
         let update = update.set_stack_policy_body(self.policy_to_restore(adopting).await?);
-        let sent =
-            update.stack_policy_during_update_body(ONLY_MODIFY).set_capabilities(Some(capabilities())).send();
+        let sent = update
+            .stack_policy_during_update_body(stack_policy::for_undo(adopting))
+            .set_capabilities(Some(capabilities()))
+            .send();
         sent.await.map_err(|error| Error::of_sdk(&error, &format!("update the stack {self}")))?;
         if self.is_being_adopted().await? {
             let message =
@@ -186,6 +190,7 @@ impl<'c> ReleasedStack<'c> {
                 .into_iter()
                 .filter(|change| changes_resource(change, &template))
                 .filter_map(|change| change.logical_resource_id)
+                .filter(|logical_id| logical_id != probes::SECRET)
                 .collect();
             if changed.is_empty() {
                 return Ok(template);

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::glob::glob_matches;
 use crate::json::listed;
+use crate::template::for_cloudformation::probes;
 use crate::template::for_cloudformation::{StackProtection, is_being_adopted};
 
 /// Forbids CloudFormation to update any resource of a stack.
@@ -18,6 +19,19 @@ pub const ONLY_MODIFY: &str =
     r#"{"Statement":[{"Effect":"Allow","Action":"Update:Modify","Principal":"*","Resource":"*"}]}"#;
 
 const MODIFY: &str = "Update:Modify";
+
+/// Returns the policy for the update that undoes an adoption. It may delete only the secret of the probes, if the template has that.
+pub fn for_undo(adopting: &Value) -> String {
+    if probes::secret_name(adopting).is_none() {
+        return ONLY_MODIFY.to_owned();
+    }
+    let secret = format!("LogicalResourceId/{}", probes::SECRET);
+    let statements = json!([
+        { "Effect": "Allow", "Action": MODIFY, "Principal": "*", "Resource": "*" },
+        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": secret },
+    ]);
+    json!({ "Statement": statements }).to_string()
+}
 
 /// Returns the policy that the owner has given a stack. `present` is the one that it has, which an adoption may have set.
 pub fn of_owner(present: &str, template: &Value) -> String {

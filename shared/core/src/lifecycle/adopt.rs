@@ -1,6 +1,6 @@
 //! Puts existing resources on record.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::engine::{Engine, put};
 use super::steps::StepEnd;
@@ -16,9 +16,10 @@ use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
 use crate::references::remains::Address;
 use crate::resource_types::facts;
-use crate::run::documents::adoption::{ProbedAttributes, warning_of_missing, warning_of_unknown};
+use crate::run::documents::adoption::{CFN_JSON, ProbedAttributes, ProbedResource, warning_of_missing};
 use crate::run::steps::apply::Work;
 use crate::schema;
+use crate::secrets::chance::KnownTexts;
 use crate::state::tree::parts;
 use crate::state::{Origin, ResourceState};
 use crate::value::MASK;
@@ -31,11 +32,20 @@ pub struct Adoption<'a> {
 }
 
 impl<'a> Adoption<'a> {
-    /// Returns the attributes that CloudFormation has told about a resource.
-    fn attributes(self, id: &str) -> Map<String, Value> {
+    /// Returns where CloudFormation has told attributes of a resource, if it was asked for any.
+    fn probed(self, id: &str, state: &ResourceState) -> Option<ProbedResource<'a>> {
         let (path, logical_id) = parts(id);
-        let of_stack = self.probed.and_then(|probed| probed.stacks.get(self.stack.stack_id_at(path)));
-        of_stack.and_then(|probing| probing.values.get(logical_id)).cloned().unwrap_or_default()
+        let stack_id = self.stack.stack_id_at(path);
+        let probing = self.probed?.stacks.get(stack_id)?;
+        let attributes = probing.attributes(logical_id);
+        if attributes.is_empty() {
+            return None;
+        }
+
+        let mut visible = KnownTexts::default();
+        visible.add_all(&json!([stack_id, self.stack.resources, state.properties(), true, false]));
+        let stacks = [stack_id, self.stack.stack_id.as_str()].into();
+        Some(ProbedResource { secret: &probing.secret, attributes, stacks, visible })
     }
 
     fn address(self, id: &'a str) -> Address<'a> {
@@ -79,7 +89,7 @@ impl Engine<'_> {
         }
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
-            self.complete_adopted(target.logical_id, &mut state, adoption);
+            self.complete_adopted(target.logical_id, &mut state, adoption).await?;
         } else if step.provisioner.has_parts() {
             self.import_parts(step, target, &mut state).await?;
         }
@@ -170,7 +180,12 @@ impl Engine<'_> {
     }
 
     /// Adds what only CloudFormation knows about a resource to its state.
-    fn complete_adopted(&self, id: &str, state: &mut ResourceState, adoption: Adoption<'_>) {
+    async fn complete_adopted(
+        &self,
+        id: &str,
+        state: &mut ResourceState,
+        adoption: Adoption<'_>,
+    ) -> Result<()> {
         state.set_protected(adoption.stack.protected.contains(id));
         let remains = has_to_remain(state.resource_type(), state.physical_id(), state.properties())
             || adoption.stack.handles.contains(id);
@@ -179,16 +194,29 @@ impl Engine<'_> {
         } else if remains {
             state.set_stack(&adoption.address(id).to_string());
         }
-        let mut told = adoption.attributes(id);
+
+        let mut told = match adoption.probed(id, state) {
+            Some(probed) => self.host.read_probes(id, probed).await?,
+            None => Map::new(),
+        };
         if !schema::is_custom(state.resource_type()) {
             // An attribute that repeats a property is known from that.
             told.retain(|name, value| *value != MASK || state.properties().get(name).is_none());
         }
         for (name, _) in told.iter().filter(|(_, value)| **value == MASK) {
-            self.log.warn(id, warning_of_unknown(id, name));
+            self.log.warn(id, format!("CloudFormation cannot tell `{name}` of `{id}` as a text or a list; what uses it keeps its value"));
         }
         told.extend(state.attributes());
-        state.set_attributes(told);
+        state.set_own_attributes(told);
+
+        if state.resource_type() == CFN_JSON {
+            let parsed = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
+            state.set_attributes(Map::from_iter([(
+                "Value".to_owned(),
+                parsed.unwrap_or_else(|| json!(MASK)),
+            )]));
+        }
+        Ok(())
     }
 }
 

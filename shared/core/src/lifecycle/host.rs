@@ -13,6 +13,7 @@ use crate::protocol::call::{End, Request};
 use crate::protocol::journal::Entry;
 use crate::provider::{Address, Intent, Provider, ProviderKind};
 use crate::references::exports::Published;
+use crate::run::documents::adoption::ProbedResource;
 use crate::secrets::comparison::{Comparison, UndecidedValue};
 use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
@@ -82,6 +83,13 @@ pub trait Host {
         state: &'a ResourceState,
         attributes: &'a Node,
     ) -> Pending<'a, Result<Option<Map<String, Value>>>>;
+
+    /// Returns the attributes of an adopted resource as they go on record.
+    fn read_probes<'a>(
+        &'a self,
+        logical_id: &'a str,
+        probed: ProbedResource<'a>,
+    ) -> Pending<'a, Result<Map<String, Value>>>;
 
     /// Deletes an [attribute store](crate::secrets::attribute_store), unless it is gone.
     fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>>;

@@ -201,7 +201,8 @@ impl Engine<'_> {
     async fn undo_create(&self, plan: &Plan, id: &str, state: &ResourceState) -> Result<StepEnd> {
         let own = RecordedResource::live(id, state);
         if plan.step(id)?.operation == Operation::Adopt {
-            // The run has not created it.
+            // The run has not created it, but only the store of its attributes.
+            self.delete_attribute_store(state).await?;
             return Ok(self.change(own.leaves()).await?.did(Work::Retain));
         }
         if let Some(earlier) = earlier_delete(plan, id, state) {

@@ -4,8 +4,7 @@
 use indexmap::IndexMap;
 use serde_json::Value;
 
-use super::build::{Planner, is_passed_over};
-use super::planned_values::PlannedChange;
+use super::build::is_passed_over;
 use super::validation::place;
 use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::error::{Code, Error, Result, nearest};
@@ -13,10 +12,9 @@ use crate::name::{Account, Region};
 use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
 use crate::references::remains::Address;
 use crate::schema;
+use crate::state::Record;
 use crate::state::tree::parts;
-use crate::state::{Record, ResourceState};
 use crate::template::{Imports, StackTree, ValueSources};
-use crate::value::{GeneratedSecret, Node};
 
 /// Whether Cloud Control can find the resource. Values that are not known yet are known when it is looked for.
 fn is_found(step: &Step, account: &Account, region: &Region, physical_id: &str) -> bool {
@@ -85,41 +83,6 @@ pub(super) fn warnings_of_moves(tree: &StackTree<'_>, record: &Record) -> Vec<St
         })
     };
     record.arrivals().filter_map(warning).collect()
-}
-
-/// Refuses to send an attribute of a custom resource that an adoption has not learned, unless its handler runs before. `sent` are the
-/// properties that a call has, or `None` for all of them.
-pub(super) fn check_unlearned(planner: &Planner<'_>, desired: &Node, sent: Option<&[String]>) -> Result<()> {
-    let Node::Map(properties) = desired else { return Ok(()) };
-    for (property, value) in properties.iter().filter(|(name, _)| sent.is_none_or(|sent| sent.contains(name)))
-    {
-        for secret in value.secrets().into_iter().filter_map(|secret| secret.minted.as_ref()) {
-            let Some(source) = silent_source(planner, secret) else { continue };
-            let attribute = secret.attribute.as_str();
-            let message = format!(
-                "`{property}` has to be sent with `{attribute}` of the custom resource `{source}`, which an adoption has not learned"
-            );
-            let hint = "add a change to the same deploy that makes the handler run, such as a new property of the custom resource";
-            return Err(Error::new(Code::IntrinsicResolutionRefusalError, message)
-                .hint(hint)
-                .detail("attribute", attribute));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the id of the custom resource that has a secret, if its handler has never responded to cdkd, and will not in this plan.
-fn silent_source<'p>(planner: &Planner<'p>, secret: &GeneratedSecret) -> Option<&'p str> {
-    if !schema::is_custom(&secret.type_name) || !secret.identifier.is_empty() {
-        return None;
-    }
-    let has_it = |state: &ResourceState| {
-        state.resource_type() == secret.type_name && state.attributes().contains_key(&secret.attribute)
-    };
-    let sources = planner.record.resources().filter(|(_, state)| has_it(state));
-    let sources: Vec<&str> = sources.map(|(id, _)| id).collect();
-    let stays = |id: &&str| planner.planned_values.planned_change(id) == PlannedChange::Stays;
-    if sources.iter().all(stays) { sources.first().copied() } else { None }
 }
 
 /// Checks the plan of an adoption: every resource that CloudFormation has is in it, and all values can be known. `there` is that

@@ -247,7 +247,6 @@ impl Planner<'_> {
         let remains = self.is_adoption || same_type.is_some_and(|state| Address::of(state).is_some());
         check_service_only(type_name, &desired, remains)?;
         let as_new_resource = check_service_only(type_name, &desired, self.is_adoption);
-        let with_secrets = (!self.is_adoption && !desired.secrets().is_empty()).then(|| desired.clone());
         let met_change = self.planned_values.met.get().is_some();
         let tags = self.tree.tags(parts(id).0, self.known())?;
         let state = self.record.view(id);
@@ -306,10 +305,6 @@ impl Planner<'_> {
         }
         if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
             check_parts(type_name, &desired)?;
-            if let Some(with_secrets) = &with_secrets {
-                let changed = (operation == Operation::Update).then_some(why.as_slice());
-                super::adopt::check_unlearned(self, with_secrets, changed)?;
-            }
         }
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = is_in_place

@@ -356,7 +356,7 @@ pub fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret
     if state.stack().is_none() || !is_secret(state.resource_type(), attribute) {
         return None;
     }
-    // An adoption does not learn the secret.
+    // An adoption by an earlier version of cdkd has not learned the secret.
     state.stored_attributes()?.get(attribute)?.as_str().filter(|text| *text != MASK).map(Secret::own)
 }
 

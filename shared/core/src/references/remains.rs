@@ -258,7 +258,7 @@ fn is_literal(expression: &Value) -> bool {
 }
 
 /// Returns the error for a remaining resource that uses a secret of another resource, which leaves the stack.
-pub fn needs_secret(logical_id: &str, property: &str) -> Error {
+fn needs_secret(logical_id: &str, property: &str) -> Error {
     let message = format!(
         "`{logical_id}` has to remain with CloudFormation, but gets a secret for `{property}` from a resource that leaves"
     );

@@ -1,6 +1,8 @@
 //! An *attribute store* is a secret in Secrets Manager with those attributes of one resource that may not be on record, and that
 //! nobody could ask for again. The record has dynamic references to its fields.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 use zeroize::Zeroize;
 
@@ -9,12 +11,17 @@ use super::redactor::Redactor;
 use super::reference::{Reference, parse};
 use crate::digest::Digest;
 use crate::json;
-use crate::value::{Piece, Secret, Text};
+use crate::value::{GeneratedSecret, MASK, Node, Piece, Secret, Text};
 
 /// How the names of all attribute stores begin.
 pub const PREFIX: &str = "cdkd-attributes/";
 /// The bytes that a secret can have (AWS Secrets Manager User Guide, "AWS Secrets Manager quotas").
 const CAPACITY: usize = 65_536;
+
+/// The label of a field that has a part of an adopted attribute. It is followed by the delimiters that the part cannot contain.
+const PART: &str = "part";
+/// The type of a [`GeneratedSecret`] that is another text in Base64.
+const BASE64: &str = "Fn::Base64";
 
 /// Returns the name of a new store. A repeated try has to give the same `seed`.
 pub fn name(seed: &str) -> String {
@@ -44,6 +51,29 @@ pub fn is_kept(secret: &Secret) -> bool {
 /// Splits an attribute into pieces. Any other reference in it stays text (requirement S15).
 pub fn pieces(attribute: &str) -> Text {
     pieces_with(attribute, |token| is_kept(&token.secret()).then(|| Piece::Secret(token.secret())))
+}
+
+/// Whether a secret is an adopted attribute that `Fn::Split` would have to look into.
+pub fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
+    let Some((_, key)) = location(&secret.token) else { return false };
+    let mut label = key.split('-').skip(1);
+    label.next() == Some(PART) && label.all(|excluded| excluded != hex::encode(delimiter))
+}
+
+/// Returns the secret that stands for a text in Base64, if all secrets in the text are kept attributes.
+pub fn in_base64(text: &Text) -> Option<Secret> {
+    if !text.secrets().all(is_kept) {
+        return None;
+    }
+    let identifier = Node::Text(text.clone()).to_document().to_string();
+    let minted = GeneratedSecret { type_name: BASE64.to_owned(), identifier, attribute: String::new() };
+    Some(Secret { minted: Some(minted), ..Secret::own(MASK) })
+}
+
+/// Returns the text of a secret that [`in_base64`] has made.
+pub fn text_to_encode(secret: &Secret) -> Option<Text> {
+    let minted = secret.minted.as_ref().filter(|minted| minted.type_name == BASE64)?;
+    Node::from_document(&minted.identifier.parse().ok()?).ok()?.scalar_text()
 }
 
 /// The content of a store. It has plaintexts, so it cannot be printed.
@@ -91,6 +121,31 @@ impl AttributeStore {
             self.fields.shift_remove(&oldest);
         }
         format!("{HEAD}secretsmanager:{}:SecretString:{key}::{TAIL}", self.name)
+    }
+
+    /// Returns a text with references in the place of all that is not visible anyway. The delimiters stay, so that templates can split it.
+    pub fn conceal_parts(
+        &mut self,
+        text: &str,
+        delimiters: &BTreeSet<String>,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) -> String {
+        if text.is_empty() || is_visible(text) {
+            return text.to_owned();
+        }
+
+        let contained = delimiters.iter().filter(|delimiter| text.contains(delimiter.as_str()));
+        if let Some(delimiter) = contained.max_by_key(|delimiter| delimiter.len()) {
+            let parts: Vec<String> = text
+                .split(delimiter.as_str())
+                .map(|part| self.conceal_parts(part, delimiters, is_visible))
+                .collect();
+            return parts.join(delimiter);
+        }
+
+        let label: Vec<String> =
+            [PART.to_owned()].into_iter().chain(delimiters.iter().map(hex::encode)).collect();
+        self.keep(text, &label.join("-"))
     }
 
     /// Returns the data of a response with references in the place of the secrets that it repeats.

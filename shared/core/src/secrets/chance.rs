@@ -42,6 +42,16 @@ pub fn is_arn(text: &str) -> bool {
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/-_.+@*$!".contains(letter))
 }
 
+/// Whether a text is the id of a network, an image or an instance, as handlers often look them up.
+pub fn is_id_of_ec2(text: &str) -> bool {
+    const KINDS: [&str; 10] = ["ami", "eni", "i", "pl", "rtb", "sg", "subnet", "tgw", "vpc", "vpce"];
+    text.split_once('-').is_some_and(|(kind, number)| {
+        KINDS.contains(&kind)
+            && [8, 17].contains(&number.len())
+            && number.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
+}
+
 /// Whether a plaintext is a mere word or number, such as `postgres` or `5432`, which stands in many places by chance. One that
 /// is long or has mixed cases is none, because passwords are generated like that.
 pub(crate) fn is_common(text: &str) -> bool {

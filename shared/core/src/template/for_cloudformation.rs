@@ -41,8 +41,10 @@ pub fn in_ascii(template: &Value) -> String {
 
 /// Whether CloudFormation leaves all resources of a template in AWS when it deletes the stack, also nested stacks.
 pub fn is_retained(template: &Value) -> bool {
-    let mut resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-    resources.all(|resource| POLICIES.iter().all(|policy| resource[*policy] == "Retain"))
+    let mut resources = template["Resources"].as_object().into_iter().flatten();
+    resources.all(|(id, resource)| {
+        id == probes::SECRET || POLICIES.iter().all(|policy| resource[*policy] == "Retain")
+    })
 }
 
 /// Whether an adoption has given CloudFormation this template.
@@ -98,7 +100,10 @@ fn remove_if_empty(template: &mut Value, section: &str) {
 /// Returns a template whose resources stay in AWS when its stack is deleted.
 pub fn retained(template: &Value) -> Value {
     let mut template = template.clone();
-    for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
+    for (id, resource) in template["Resources"].as_object_mut().into_iter().flatten() {
+        if id == probes::SECRET {
+            continue;
+        }
         if !resource["Metadata"][MARK].is_object() {
             // CloudFormation refuses templates with `null` (Amazon EventBridge User Guide, "Using null values in AWS
             // CloudFormation templates").
@@ -186,7 +191,7 @@ mod tests {
         let mut changed = retained(&with_literals(&template, [("Id", "c-1")]));
         protection.add_to(&mut changed);
         let probe = probes::Probe { logical_id: "C".into(), attribute: "Url".into(), is_list: false };
-        let changed = probes::with(&changed, &[probe], &[]);
+        let changed = probes::with(&changed, &[probe], "name");
         assert_eq!((is_being_adopted(&template), is_being_adopted(&changed)), (false, true));
         assert_eq!(StackProtection::of_template(&changed), protection);
         assert_eq!(original(&changed), template);

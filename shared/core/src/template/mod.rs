@@ -22,6 +22,7 @@
 
 pub mod account_readers;
 mod analyzer;
+pub(crate) mod attribute_uses;
 mod bind;
 mod check;
 pub mod cloudformation_only;

@@ -303,6 +303,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             nested: try_concurrently(UNLIMITED, nested).await?.into_iter().collect(),
             resources: listed
                 .iter()
+                .filter(|summary| summary.logical_resource_id() != Some(probes::SECRET))
                 .filter_map(|summary| {
                     Some((
                         summary.logical_resource_id()?.to_owned(),

@@ -9,15 +9,17 @@ use std::collections::BTreeSet;
 
 use aws_sdk_cloudformation::types::Stack;
 use cdkd_core::assembly::stack_policy;
+use cdkd_core::name::Region;
 use cdkd_core::references::proxy::is_proxy;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::adoption::{ProbedAttributes, Survey};
 use cdkd_core::run::documents::config::StackTreeIds;
+use cdkd_core::secrets::attribute_store;
 use cdkd_core::template::for_cloudformation::{
     StackProtection, is_being_adopted, is_retained, probes, retained, texts, with_literals,
 };
 use cdkd_core::{Code, Error, Result};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::update::Update;
 use super::{
@@ -25,6 +27,7 @@ use super::{
     updated_at,
 };
 use crate::references::cloudformation::CloudFormation;
+use crate::settings;
 
 /// What one invocation knows while it makes CloudFormation retain resources.
 pub struct Retention<'r> {
@@ -84,9 +87,7 @@ impl<'r> Retention<'r> {
             texts::restore(&mut template, &survey.texts);
             let update = Update { cloudformation, client, run, stack: &stack, texts: &survey.texts };
             let of_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
-            if self.retain(&update, &template, of_root).await?
-                || self.probe(&update, &template, of_root).await?
-            {
+            if self.retain(&update, &template, of_root).await? || self.probe(&update, &template).await? {
                 return Ok(StackProgress::UnderWay);
             }
             waiting
@@ -148,28 +149,29 @@ impl<'r> Retention<'r> {
     }
 
     /// Begins an update with [probes]. Returns `false` if no attribute of the stack is left to find out.
-    async fn probe(
-        &mut self,
-        update: &Update<'_>,
-        template: &Value,
-        of_root: Option<&StackTreeIds>,
-    ) -> Result<bool> {
+    async fn probe(&mut self, update: &Update<'_>, template: &Value) -> Result<bool> {
         let stack_id = update.stack.stack_id().unwrap_or_default();
         let Some(wanted) = self.survey.attributes.get(stack_id) else { return Ok(false) };
-        let in_use = of_root.map(|tree| tree.kept_outputs.as_slice()).unwrap_or_default();
-        let outputs = update.stack.outputs().iter();
-        let outputs = outputs
-            .filter_map(|output| Some((output.output_key.clone()?, json!(output.output_value))))
-            .collect();
         let probing = self.probed.stacks.entry(stack_id.to_owned()).or_default();
-        let batch = probing.advance(wanted, &outputs, probes::room(template, in_use));
-        if batch.is_empty() {
-            return Ok(false);
-        }
-        // A template that is refused counts like an update that fails: the stack does not get the outputs.
-        update.begin(&probes::with(template, &batch, in_use)).await?;
+        let Some(batch) = probing.advance(wanted, template)? else { return Ok(false) };
+
+        // The name of a deleted secret is not free at once, so each try has another.
+        let name = attribute_store::name(&format!("{stack_id} {}", settings::now()));
+        // A template that is refused counts like an update that fails: the stack does not get the probes.
+        update.begin(&probes::with(template, &batch, &name)).await?;
         probing.note_sent(batch);
         self.save().await.map(|_| true)
+    }
+}
+
+impl CloudFormation {
+    /// Returns what the outputs of a stack show.
+    ///
+    /// # Errors
+    /// Fails if the stack cannot be described.
+    pub async fn output_values(&self, region: &Region, stack_id: &str) -> Result<Vec<String>> {
+        let outputs = describe(&self.client(region), stack_id).await?.and_then(|stack| stack.outputs);
+        Ok(outputs.into_iter().flatten().filter_map(|output| output.output_value).collect())
     }
 }
 

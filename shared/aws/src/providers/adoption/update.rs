@@ -13,7 +13,7 @@ use aws_sdk_cloudformation::types::{
 };
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::run::Run;
-use cdkd_core::template::for_cloudformation::{is_no_change, pins, retained, texts};
+use cdkd_core::template::for_cloudformation::{is_no_change, pins, probes, retained, texts};
 use cdkd_core::{Code, Error, Result};
 use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
@@ -294,6 +294,9 @@ async fn changes(
 /// value depends on another resource, it stays the same if that one does.
 fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> {
     let id = change.logical_resource_id().unwrap_or_default();
+    if id == probes::SECRET {
+        return Vec::new();
+    }
     if change.action() != Some(&ChangeAction::Modify) {
         return vec![id.to_owned()];
     }

@@ -6,10 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::error::{Cause, Error, Result};
+use crate::error::{Cause, Code, Error, Result};
+use crate::json::edit_strings;
 use crate::run::document;
-use crate::template::for_cloudformation::probes::Probe;
+use crate::secrets::attribute_store::AttributeStore;
+use crate::secrets::chance::{KnownTexts, is_arn, is_id_of_ec2};
+use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
+
+/// The custom resource of CDK's `CfnJson`. Its attribute `Value` is the parsed property, an object that no probe could tell.
+pub const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
 
 /// The document `survey.json`, which `resolve` writes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -42,8 +48,24 @@ pub struct Readings {
 pub struct UsedAttribute {
     pub logical_id: String,
     pub name: String,
-    /// Whether it may be a secret, which no output may have.
-    pub is_secret: bool,
+    #[serde(default)]
+    pub visibility: Visibility,
+    /// The delimiters at which templates split it.
+    #[serde(default)]
+    pub delimiters: BTreeSet<String>,
+}
+
+/// Whether an attribute goes on record in plain text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Visibility {
+    /// Its type says that it is no secret, or it is used where AWS shows it to everybody, as in a name.
+    Plain,
+    /// Only what is visible anyway does.
+    #[default]
+    IfVisible,
+    /// It is a secret that AWS has generated.
+    Secret,
 }
 
 /// The document `attributes.json`, which `adopt` writes.
@@ -61,47 +83,105 @@ document!(ProbedAttributes, "attributes.json", execution);
 /// One probe that fails makes the whole update fail: nobody knows beforehand whether a handler has returned a text or a list, and a
 /// resource that is gone may have no attributes. So a failed batch is halved, and a single probe is tried in both forms.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Probing {
-    /// The attributes by the logical ids. What stays unknown is masked.
-    pub values: BTreeMap<String, Map<String, Value>>,
+    /// The name of the secret that has the attributes.
+    pub secret: String,
+    wanted: Vec<UsedAttribute>,
+    /// The attributes that are neither texts nor lists of texts.
+    untold: Vec<Probe>,
     /// The probes of the last update.
-    sent: Vec<Probe>,
+    sent: Option<Vec<Probe>>,
 }
 
 impl Probing {
-    /// Takes what the `outputs` of the idle stack tell, and returns the probes for its next update. There are none once all
-    /// attributes are settled. `room` is the number of outputs that the template can get.
-    pub fn advance(
-        &mut self,
-        wanted: &[UsedAttribute],
-        outputs: &Map<String, Value>,
-        room: usize,
-    ) -> Vec<Probe> {
-        let sent = std::mem::take(&mut self.sent);
-        let mut open = Vec::new();
-        for UsedAttribute { logical_id, name, is_secret } in wanted {
-            let probe = |is_list| Probe { logical_id: logical_id.clone(), attribute: name.clone(), is_list };
-            let told = probe(false).read(outputs).or_else(|| probe(true).read(outputs));
-            let is_unknowable = *is_secret || room == 0 || sent == [probe(true)];
-            let known = self.values.entry(logical_id.clone()).or_default();
-            match told.or_else(|| is_unknowable.then(|| json!(MASK))) {
-                _ if known.contains_key(name) => {}
-                Some(value) => drop(known.insert(name.clone(), value)),
-                None => open.push(probe(false)),
+    /// Returns the further probes for the next update of the idle stack with this template, or `None` once all attributes are settled.
+    ///
+    /// # Errors
+    /// Returns `CannotAdopt` if CloudFormation cannot create even a secret without probes.
+    pub fn advance(&mut self, wanted: &[UsedAttribute], template: &Value) -> Result<Option<Vec<Probe>>> {
+        self.wanted = wanted.to_vec();
+        probes::secret_name(template).unwrap_or_default().clone_into(&mut self.secret);
+        let told = probes::listed(template);
+
+        let mut failed = match self.sent.take() {
+            Some(sent) if self.secret.is_empty() && sent.is_empty() => return Err(cannot_create_secret()),
+            // An update without probes shows whether the failure was theirs.
+            Some(_) if self.secret.is_empty() => return Ok(Some(Vec::new())),
+            sent => sent.unwrap_or_default(),
+        };
+        failed.retain(|probe| !told.contains(probe));
+
+        match &failed[..] {
+            [] => {}
+            [only] if only.is_list => self.untold.push(only.clone()),
+            [only] => return Ok(Some(vec![Probe { is_list: true, ..only.clone() }])),
+            _ => {
+                failed.truncate(failed.len() / 2);
+                return Ok(Some(failed));
             }
         }
-        let has_failed = sent.first().is_some_and(|first| open.contains(first));
-        match &sent[..] {
-            [only] if has_failed => return vec![Probe { is_list: true, ..only.clone() }],
-            _ if has_failed => open.truncate(sent.len() / 2),
-            _ => open.truncate(room),
+
+        let mut open = Vec::new();
+        for UsedAttribute { logical_id, name, .. } in wanted {
+            if !told
+                .iter()
+                .chain(&self.untold)
+                .any(|probe| probe.logical_id == *logical_id && probe.attribute == *name)
+            {
+                open.push(Probe { logical_id: logical_id.clone(), attribute: name.clone(), is_list: false });
+            }
         }
-        open
+        Ok((!open.is_empty()).then_some(open))
     }
 
     /// Notes that CloudFormation was asked for these probes.
     pub fn note_sent(&mut self, probes: Vec<Probe>) {
-        self.sent = probes;
+        self.sent = Some(probes);
+    }
+
+    /// Returns the attributes of a resource that were probed.
+    pub fn attributes(&self, logical_id: &str) -> Vec<&UsedAttribute> {
+        self.wanted.iter().filter(|used| used.logical_id == logical_id).collect()
+    }
+}
+
+fn cannot_create_secret() -> Error {
+    Error::new(Code::CannotAdopt, "CloudFormation could not create the secret through which it tells the attributes of resources")
+        .hint("the events of the stack say why; its role has to be allowed to manage the secrets `cdkd-attributes/*`")
+}
+
+/// The attributes of one resource, which wait in the secret of the probes.
+pub struct ProbedResource<'p> {
+    pub secret: &'p str,
+    pub attributes: Vec<&'p UsedAttribute>,
+    /// The ARNs of the stacks of CloudFormation whose outputs may show them.
+    pub stacks: BTreeSet<&'p str>,
+    /// The physical ids, and whatever else is in plain text anyway.
+    pub visible: KnownTexts,
+}
+
+impl ProbedResource<'_> {
+    /// Returns the attributes as they go on record, and keeps what is not visible anyway in the store. `content` is that of the secret.
+    pub fn conceal(&self, content: &str, store: &mut AttributeStore) -> Map<String, Value> {
+        let mut attributes = Map::new();
+        for used in &self.attributes {
+            let Some(mut value) = probes::read(content, &used.logical_id, &used.name) else {
+                attributes.insert(used.name.clone(), json!(MASK));
+                continue;
+            };
+
+            let is_visible = |text: &str| match used.visibility {
+                Visibility::Plain => true,
+                Visibility::IfVisible => is_arn(text) || is_id_of_ec2(text) || self.visible.contains(text),
+                Visibility::Secret => false,
+            };
+            edit_strings(&mut value, &mut |text| {
+                *text = store.conceal_parts(text, &used.delimiters, &is_visible)
+            });
+            attributes.insert(used.name.clone(), value);
+        }
+        attributes
     }
 }
 
@@ -130,71 +210,97 @@ pub fn warning_of_missing(id: &str, type_name: &str, physical_id: &str) -> Strin
     format!("`{id}` ({type_name}) does not exist any more as `{physical_id}`; the next deploy creates it")
 }
 
-/// Returns the warning about an attribute that an adoption does not learn.
-pub fn warning_of_unknown(id: &str, attribute: &str) -> String {
-    format!(
-        "`{attribute}` of `{id}` stays unknown, because it may be a secret or CloudFormation does not tell it; what uses it keeps its value"
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::template::for_cloudformation::probes;
+    use crate::secrets::attribute_store::{self, may_have_delimiter};
+    use crate::secrets::pattern::with_masks;
 
-    /// Plays CloudFormation, whose update fails unless each output is a text. Returns the attributes and the number of updates.
-    fn probed(attributes: &Map<String, Value>, room: usize) -> (Map<String, Value>, usize) {
-        let used = |name: &String| UsedAttribute {
+    /// Plays CloudFormation, which joins only texts.
+    fn evaluate(expression: &Value, attributes: &Value) -> Option<Value> {
+        if let Some(name) = expression["Fn::GetAtt"][1].as_str() {
+            return Some(attributes[name].clone());
+        }
+        let Some(delimiter) = expression["Fn::Join"][0].as_str() else { return Some(expression.clone()) };
+        let list = evaluate(&expression["Fn::Join"][1], attributes)?;
+        let texts =
+            list.as_array()?.iter().map(|item| Some(evaluate(item, attributes)?.as_str()?.to_owned()));
+        Some(json!(texts.collect::<Option<Vec<_>>>()?.join(delimiter)))
+    }
+
+    fn used(name: &str, visibility: Visibility) -> UsedAttribute {
+        UsedAttribute {
             logical_id: "C".to_owned(),
-            name: name.clone(),
-            is_secret: name == "Password",
+            name: name.to_owned(),
+            visibility,
+            delimiters: ["@".to_owned()].into(),
+        }
+    }
+
+    /// Returns what goes on record, and the number of updates.
+    fn probed(attributes: &Value, visibility: Visibility) -> (Value, usize) {
+        let wanted: Vec<_> =
+            attributes.as_object().unwrap().keys().map(|name| used(name, visibility)).collect();
+        let content = |template: &Value| {
+            evaluate(&template["Resources"][probes::SECRET]["Properties"]["SecretString"], attributes)
         };
-        let wanted: Vec<_> = attributes.keys().map(used).collect();
-        let evaluate = |expression: &Value| match expression["Fn::Join"].as_array() {
-            Some(arguments) => {
-                let items = attributes[arguments[1]["Fn::GetAtt"][1].as_str()?].as_array()?;
-                Some(items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(arguments[0].as_str()?))
-            }
-            None => attributes[expression["Fn::GetAtt"][1].as_str()?].as_str().map(str::to_owned),
-        };
+
         let mut probing = Probing::default();
-        let mut outputs = Map::new();
+        let mut template = json!({});
         let mut updates = 0;
-        loop {
-            let batch = probing.advance(&wanted, &outputs, room);
-            if batch.is_empty() {
-                return (probing.values.remove("C").unwrap(), updates);
+        while let Some(batch) = probing.advance(&wanted, &template).unwrap() {
+            let next = probes::with(&template, &batch, "name");
+            if content(&next).is_some() {
+                template = next;
             }
-            assert!(batch.len() <= room && batch.iter().all(|probe| probe.attribute != "Password"));
-            let template = probes::with(&json!({}), &batch, &[]);
-            let declared = template["Outputs"].as_object().unwrap().iter();
-            let evaluated =
-                declared.map(|(name, output)| Some((name.clone(), json!(evaluate(&output["Value"])?))));
-            outputs = evaluated.collect::<Option<_>>().unwrap_or(outputs);
             probing.note_sent(batch);
             updates += 1;
         }
+
+        let mut visible = KnownTexts::default();
+        visible.add("table-of-shop");
+        let resource = ProbedResource {
+            secret: "",
+            attributes: probing.attributes("C"),
+            stacks: BTreeSet::new(),
+            visible,
+        };
+        let mut store = AttributeStore::new(&attribute_store::name(""), "");
+        (resource.conceal(content(&template).unwrap().as_str().unwrap(), &mut store).into(), updates)
     }
 
     #[test]
-    fn texts_need_as_few_updates_as_the_room_allows() {
-        let attributes: Map<_, _> = (0..7).map(|number| (format!("A{number}"), json!("x"))).collect();
-        assert_eq!(probed(&attributes, 200), (attributes.clone(), 1));
-        assert_eq!(probed(&attributes, 3), (attributes, 3));
+    fn s27_only_what_is_visible_anyway_goes_on_record() {
+        let attributes = json!({ "Arn": "arn:aws:sns:r:1:t", "Vpc": "vpc-0a1b2c3d", "Name": "shop", "Login": "hunter2@shop" });
+        let (recorded, updates) = probed(&attributes, Visibility::IfVisible);
+        assert_eq!(with_masks(&recorded.to_string()), attributes.to_string().replace("hunter2", MASK));
+        assert_eq!(updates, 1);
+
+        let login = attribute_store::pieces(recorded["Login"].as_str().unwrap());
+        let secret = login.secrets().next().unwrap();
+        assert!(!may_have_delimiter(secret, "@") && may_have_delimiter(secret, ":"));
     }
 
     #[test]
-    fn lists_are_found_and_what_cannot_be_told_stays_unknown() {
+    fn lists_are_found_and_what_cannot_be_told_is_masked() {
         for position in 0..16 {
-            let mut attributes: Map<_, _> =
-                (0..16).map(|number| (format!("A{number}"), json!("x"))).collect();
+            let mut attributes: Value = (0..16).map(|number| (format!("A{number}"), "x")).collect();
             attributes[&format!("A{position}")] = json!(["a", "b"]);
-            attributes.insert("Gone".to_owned(), Value::Null);
-            attributes.insert("Password".to_owned(), json!("hunter2"));
-            let (found, _) = probed(&attributes, 5);
+            attributes["Gone"] = Value::Null;
+            let (found, _) = probed(&attributes, Visibility::Plain);
             attributes["Gone"] = json!(MASK);
-            attributes["Password"] = json!(MASK);
             assert_eq!(found, attributes);
         }
+    }
+
+    #[test]
+    fn a_stack_that_may_not_create_the_secret_is_refused() {
+        let wanted = [used("A", Visibility::IfVisible)];
+        let mut probing = Probing::default();
+        for _ in 0..2 {
+            let batch = probing.advance(&wanted, &json!({})).unwrap().unwrap();
+            probing.note_sent(batch);
+        }
+        assert_eq!(probing.advance(&wanted, &json!({})).unwrap_err().code(), Code::CannotAdopt);
     }
 }

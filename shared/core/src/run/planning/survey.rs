@@ -6,19 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::assembly::description::AdoptedStack;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
+use crate::json;
+use crate::name::RecordKey;
 use crate::plan::identity::described;
 use crate::plan::{Recorded, Step, no_identifier};
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
-use crate::references::remains::needs_secret;
 use crate::run::documents::adoption::{
-    Readings, Survey, UsedAttribute, warning_of_missing, warning_of_unknown,
+    CFN_JSON, Readings, Survey, UsedAttribute, Visibility, warning_of_missing,
 };
 use crate::run::plan::Deployment;
-use crate::schema;
+use crate::schema::{self, PropertyPath};
 use crate::state::tree::parts;
 use crate::state::{ProvisionedBy, Record, ResourceState};
+use crate::template::attribute_uses::AttributeUses;
+use crate::template::for_cloudformation::probes::MOST_RESOURCES;
 use crate::template::{Resources, StackTree, ValueSources};
 use crate::value::{Node, Reason};
 
@@ -140,26 +143,29 @@ impl<'d> StackSurvey<'d> {
     fn read_of(&self, step: &Step) -> Option<ResourceRead> {
         let properties = self.properties(&step.id);
         let mut state = self.record.resource(&step.id)?;
-        let addresses = |properties: &Value| -> Option<Vec<(String, String)>> {
-            if step.provisioner.has_parts() {
-                let parts = described(&step.type_name, properties).into_iter();
-                return parts.map(|part| Some((part.type_name, part.identifier?))).collect();
-            }
-            let schema = schema::lookup(&step.type_name)?;
-            let routing = &self.deployment.stack.routing;
-            let identifier = identifier_of_adopted(
-                &schema,
-                &routing.account,
-                &routing.region,
-                state.physical_id(),
-                properties,
-            )?;
-            Some(vec![(step.type_name.clone(), identifier)])
-        };
-        let with_other_unknowns = addresses(&properties.with_underscores_for_unknowns())?;
-        let addresses = addresses(&properties.preview()).filter(|address| *address == with_other_unknowns)?;
+        let with_other_unknowns = self.addresses(step, &properties.with_underscores_for_unknowns())?;
+        let addresses =
+            self.addresses(step, &properties.preview()).filter(|address| *address == with_other_unknowns)?;
         state.set_properties(properties.into_preview());
         Some(ResourceRead { id: step.id.clone(), state, addresses })
+    }
+
+    /// Returns the type and the identifier of a resource, or of each of its parts.
+    fn addresses(&self, step: &Step, properties: &Value) -> Option<Vec<(String, String)>> {
+        if step.provisioner.has_parts() {
+            let parts = described(&step.type_name, properties).into_iter();
+            return parts.map(|part| Some((part.type_name, part.identifier?))).collect();
+        }
+        let schema = schema::lookup(&step.type_name)?;
+        let routing = &self.deployment.stack.routing;
+        let identifier = identifier_of_adopted(
+            &schema,
+            &routing.account,
+            &routing.region,
+            step.identifier.as_deref().unwrap_or_default(),
+            properties,
+        )?;
+        Some(vec![(step.type_name.clone(), identifier)])
     }
 
     /// Notes the models of a resource or of its parts. Those that do not exist are `None`.
@@ -178,7 +184,7 @@ impl<'d> StackSurvey<'d> {
     /// Adds the results to the survey of the run.
     ///
     /// # Errors
-    /// Returns `CannotAdopt` for a resource that cannot be identified, or that has to remain with CloudFormation and needs a secret.
+    /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack without room for probes.
     pub fn conclude(&self, survey: &mut Survey) -> Result<()> {
         for step in self.readings.missing.iter().filter_map(|id| self.steps.get(id.as_str())) {
             let physical_id = step.identifier.as_deref().unwrap_or_default();
@@ -192,7 +198,6 @@ impl<'d> StackSurvey<'d> {
         }
         let previews: BTreeMap<&str, Value> =
             properties.iter().map(|(id, value)| (*id, value.preview())).collect();
-        let uses = Uses::new(&previews);
         let unidentified = self.unidentified.iter().filter_map(|id| self.steps.get(id));
         let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
         for (id, name) in self.unknown.take() {
@@ -202,15 +207,21 @@ impl<'d> StackSurvey<'d> {
             if !step.provisioner.is_opaque() && !self.readings.missing.contains(&id) {
                 continue;
             }
-            let shown = pending(&id, &name).preview().to_string().trim_matches('"').to_owned();
-            let is_secret = may_be_secret(&step.type_name, own, &name) || uses.is_secret(&shown);
-            if is_secret {
-                survey.warnings.push(warning_of_unknown(&self.qualified(&id), &name));
-                errors.extend(self.remaining_users(&previews, &shown));
+            let is_custom = schema::is_custom(&step.type_name);
+            let repeats_secret =
+                own.pointer(&json::member("", &name)).is_some_and(|property| !property.secrets().is_empty());
+            if step.type_name == CFN_JSON || repeats_secret && !is_custom {
+                // The properties tell the attribute.
+                continue;
             }
-            let (path, logical_id) = parts(&id);
+
+            let (path, _) = parts(&id);
             let of_stack = survey.attributes.entry(self.adopted.stack_id_at(path).to_owned()).or_default();
-            of_stack.push(UsedAttribute { logical_id: logical_id.to_owned(), name, is_secret });
+            let stack = self.tree.stack(path)?;
+            if of_stack.is_empty() && stack.template.resources.len() >= MOST_RESOURCES {
+                errors.push(no_room_for_probes(&stack.key));
+            }
+            of_stack.push(self.describe_use(step, &name, &previews));
         }
         Error::all(errors)
     }
@@ -226,85 +237,81 @@ impl<'d> StackSurvey<'d> {
         format!("{}.{id}", self.deployment.stack.key().stack)
     }
 
-    /// Returns an error for each property of a remaining resource that has the unknown value which previews show as `shown`.
-    fn remaining_users(&self, previews: &BTreeMap<&str, Value>, shown: &str) -> Vec<Error> {
-        let mut errors = Vec::new();
-        for (id, step) in &self.steps {
-            if !has_to_remain(&step.type_name, step.identifier.as_deref().unwrap_or_default(), &step.desired)
-            {
-                continue;
-            }
-            let properties = previews.get(id).and_then(Value::as_object).into_iter().flatten();
-            let users = properties.filter(|(_, value)| value.to_string().contains(shown));
-            errors.extend(users.map(|(name, _)| needs_secret(&self.qualified(id), name)));
+    /// Whether a resource cannot do with a reference in the place of an attribute. `pending` is how previews show the attribute.
+    fn needs_plain_text(&self, id: &str, properties: &Value, pending: &str, is_split: bool) -> bool {
+        let Some(step) = self.steps.get(id) else { return false };
+        let has_it = |value: &Value| json::strings(value).any(|text| text.contains(pending));
+        if !has_it(properties) {
+            return false;
         }
-        errors
-    }
-}
 
-/// The properties of all resources as texts, with and without those whose names say that they are secrets.
-struct Uses {
-    all: String,
-    harmless: String,
-}
-
-impl Uses {
-    fn new(previews: &BTreeMap<&str, Value>) -> Self {
-        let mut properties: Value = previews.values().cloned().collect();
-        let all = properties.to_string();
-        schema::mask_secrets("", &mut properties);
-        Self { all, harmless: properties.to_string() }
-    }
-
-    /// Whether an unknown value, which previews show as `shown`, is used as a secret.
-    fn is_secret(&self, shown: &str) -> bool {
-        self.all.matches(shown).count() > self.harmless.matches(shown).count()
-    }
-}
-
-/// Whether an attribute may be a secret, by its name or by what its resource was given.
-fn may_be_secret(type_name: &str, properties: &Node, name: &str) -> bool {
-    let is_masked = |name: &str| {
-        let mut sample = json!("sample");
-        schema::mask_secrets(name, &mut sample);
-        sample != "sample"
-    };
-    let repeats_secret = match properties {
-        // A handler may return whatever it has got or decrypted, except where it only names something.
-        _ if schema::is_custom(type_name) => {
-            let decrypts = properties.preview().to_string().contains("WithDecryption");
-            (decrypts || !properties.secrets().is_empty()) && is_masked(&format!("Secret{name}"))
+        // CloudFormation resolves no references to secrets for a handler or for an instance.
+        if schema::is_custom(&step.type_name) {
+            return remains(step);
         }
-        Node::Map(all) => all.get(name).is_some_and(|property| !property.secrets().is_empty()),
-        _ => false,
-    };
-    repeats_secret || is_masked(name) || schema::minted_secrets(type_name).contains(&name)
+        if step.provisioner.has_own_stack()
+            && (has_it(&properties["UserData"]) || has_it(&properties["Metadata"]))
+        {
+            return true;
+        }
+
+        // A part that names a resource is visible in its physical id, and says nothing about the other parts.
+        let schema = schema::lookup(&step.type_name).unwrap_or_default();
+        let mut names = schema
+            .primary_identifier
+            .iter()
+            .map(PropertyPath::top)
+            .chain(schema.name.iter().map(|naming| naming.property.as_str()));
+        let addresses = self.addresses(step, properties).unwrap_or_default();
+        !is_split
+            && (names.any(|name| has_it(&properties[name]))
+                || addresses.iter().any(|(_, identifier)| identifier.contains(pending)))
+    }
+
+    /// Says how an attribute is to be recorded. `previews` has the properties of all resources.
+    fn describe_use(&self, step: &Step, name: &str, previews: &BTreeMap<&str, Value>) -> UsedAttribute {
+        let uses = AttributeUses::find(&self.tree, &step.id, name);
+        let shown = pending(&step.id, name).preview();
+        let is_needed = previews.iter().any(|(id, properties)| {
+            self.needs_plain_text(
+                id,
+                properties,
+                shown.as_str().unwrap_or_default(),
+                !uses.delimiters.is_empty(),
+            )
+        });
+        // The only custom resources that remain are those of CDK, whose attributes are no secrets.
+        let is_documented = if schema::is_custom(&step.type_name) {
+            remains(step)
+        } else {
+            schema::is_listed(&step.type_name)
+        };
+
+        let visibility = if schema::minted_secrets(&step.type_name).contains(&name) {
+            Visibility::Secret
+        } else if is_documented || is_needed || uses.names_secret {
+            Visibility::Plain
+        } else {
+            Visibility::IfVisible
+        };
+        let (_, logical_id) = parts(&step.id);
+        UsedAttribute {
+            logical_id: logical_id.to_owned(),
+            name: name.to_owned(),
+            visibility,
+            delimiters: uses.delimiters,
+        }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::secrets::placeholders::lift_part;
+fn remains(step: &Step) -> bool {
+    has_to_remain(&step.type_name, step.identifier.as_deref().unwrap_or_default(), &step.desired)
+}
 
-    #[test]
-    fn an_attribute_is_secret_by_its_name_its_source_or_its_use() {
-        let given_secret = json!({ "Login": "{{resolve:secretsmanager:db}}" });
-        for (properties, name, expected) in [
-            (json!({}), "Endpoint", false),
-            (json!({}), "AdminPassword", true),
-            (json!({}), "SecretArn", false),
-            (given_secret.clone(), "Url", true),
-            (given_secret, "UserId", false),
-            (json!({ "Create": r#"{"WithDecryption":true}"# }), "Parameter.Value", true),
-        ] {
-            assert_eq!(
-                may_be_secret("Custom::Thing", &lift_part(&properties, None), name),
-                expected,
-                "{name}"
-            );
-        }
-        let uses =
-            Uses::new(&BTreeMap::from([("SecretUser", json!({ "Url": "(a) (b)", "DbPassword": "(b)" }))]));
-        assert_eq!((uses.is_secret("(a)"), uses.is_secret("(b)")), (false, true));
-    }
+fn no_room_for_probes(key: &RecordKey) -> Error {
+    let message = format!(
+        "{key} has {MOST_RESOURCES} resources, and needs one more to tell the attributes of its custom resources"
+    );
+    Error::new(Code::CannotAdopt, message)
+        .hint("remove one with `cdk deploy` first; `--no-version-reporting` removes `CDKMetadata`")
 }

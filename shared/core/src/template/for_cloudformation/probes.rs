@@ -1,20 +1,25 @@
-//! A *probe* is a temporary output through which CloudFormation tells an attribute that only it knows.
-//!
-//! Sources: AWS CloudFormation User Guide, "Outputs section syntax", "Quotas" and "Custom resource response objects".
+//! A *probe* lets CloudFormation tell an attribute that only it knows. The probes of a stack share one temporary secret, because an
+//! output would show even what a handler has marked with `NoEcho` (<https://github.com/go-to-k/cdkd/issues/2274>).
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{remove_if_empty, take_metadata};
-use crate::digest::Digest;
-use crate::value::MASK;
+use crate::json;
 
-/// How many outputs a template may have.
-const MOST_OUTPUTS: usize = 200;
-const PREFIX: &str = "CdkdProbe";
-/// What stands between the items of a list, because an output is a text.
-const SEPARATOR: &str = "|cdkd|";
-/// The metadata that has an output which has made room for probes, as a text.
+/// The logical id of the secret. CloudFormation deletes it with the stack, or when the adoption is undone.
+pub const SECRET: &str = "CdkdProbes";
+/// How many resources a template may have (AWS CloudFormation User Guide, "Quotas").
+pub const MOST_RESOURCES: usize = 500;
+
+/// The secret has this title, and then each probe followed by its value. A template cannot write them as JSON.
+const TITLE: &str = "probes";
+const FIELD_SEPARATOR: &str = "|cdkd-field|";
+const ITEM_SEPARATOR: &str = "|cdkd-item|";
+
+/// How the names of the outputs begin that earlier versions of cdkd have used as probes.
+const OUTPUT_PREFIX: &str = "CdkdProbe";
+/// The metadata in which they have kept an output that had to make room.
 const SET_ASIDE: &str = "cdkd:set-aside";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,65 +31,68 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Returns the name of the output.
-    fn output(&self) -> String {
-        let digest = Digest::of(json!(self).to_string().as_bytes()).to_string();
-        PREFIX.chars().chain(digest.chars().take(16)).collect()
-    }
-
     fn expression(&self) -> Value {
         let attribute = json!({ "Fn::GetAtt": [self.logical_id, self.attribute] });
-        if self.is_list { json!({ "Fn::Join": [SEPARATOR, attribute] }) } else { attribute }
-    }
-
-    /// Returns the attribute, if the outputs of a stack have it. CloudFormation shows asterisks for what a handler has marked as secret.
-    pub fn read(&self, outputs: &Map<String, Value>) -> Option<Value> {
-        let text = outputs.get(&self.output())?.as_str()?;
-        let is_hidden = text.starts_with("****") && text.chars().all(|letter| letter == '*');
-        Some(match text {
-            _ if is_hidden => json!(MASK),
-            "" if self.is_list => json!([]),
-            _ if self.is_list => text.split(SEPARATOR).collect(),
-            _ => json!(text),
-        })
+        if self.is_list { json!({ "Fn::Join": [ITEM_SEPARATOR, attribute] }) } else { attribute }
     }
 }
 
-/// Whether an output is a probe.
-pub fn is_probe(output: &str) -> bool {
-    output.starts_with(PREFIX)
-}
-
-/// Returns for how many probes a template has room. `in_use` are the outputs that others read.
-pub fn room(template: &Value, in_use: &[String]) -> usize {
-    let outputs = with(template, &[], in_use)["Outputs"].as_object().map_or(0, Map::len);
-    MOST_OUTPUTS.saturating_sub(outputs)
-}
-
-/// Returns a template with these probes instead of earlier ones. If it has no room for any, one of its outputs is set aside that is
-/// neither exported nor `in_use`.
-pub fn with(template: &Value, probes: &[Probe], in_use: &[String]) -> Value {
-    let mut template = without(template);
-    let full = template
-        .get_mut("Outputs")
-        .and_then(Value::as_object_mut)
-        .filter(|outputs| outputs.len() >= MOST_OUTPUTS);
-    if let Some(outputs) = full {
-        let is_spare =
-            |(name, output): &(&String, &Value)| output["Export"].is_null() && !in_use.contains(name);
-        let spare = outputs.iter().rfind(is_spare).map(|(name, _)| name.clone());
-        if let Some((name, output)) = spare.and_then(|name| outputs.shift_remove_entry(&name)) {
-            template["Metadata"][SET_ASIDE] = json!({ name: output.to_string() });
+/// Returns an attribute from the content of the secret.
+pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
+    let mut fields = content.split(FIELD_SEPARATOR).skip(1);
+    loop {
+        let probe: Probe = serde_json::from_str(fields.next()?).ok()?;
+        let text = fields.next()?;
+        if probe.logical_id != logical_id || probe.attribute != attribute {
+            continue;
         }
+
+        return Some(match text {
+            "" if probe.is_list => json!([]),
+            _ if probe.is_list => text.split(ITEM_SEPARATOR).collect(),
+            _ => json!(text),
+        });
     }
-    for probe in probes {
-        template["Outputs"][probe.output()] = json!({ "Value": probe.expression() });
+}
+
+/// Returns the name of the secret, if a template has it.
+pub fn secret_name(template: &Value) -> Option<&str> {
+    template["Resources"][SECRET]["Properties"]["Name"].as_str()
+}
+
+/// Returns the probes that a template has.
+pub fn listed(template: &Value) -> Vec<Probe> {
+    let fields = json::listed(&template["Resources"][SECRET]["Properties"]["SecretString"]["Fn::Join"][1]);
+    fields.iter().filter_map(|field| serde_json::from_str(field.as_str()?).ok()).collect()
+}
+
+/// Whether an output is a probe of an earlier version of cdkd.
+pub fn is_probe(output: &str) -> bool {
+    output.starts_with(OUTPUT_PREFIX)
+}
+
+/// Returns a template with further probes. If it has no secret yet, that gets the `new_name`.
+pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
+    let mut fields = vec![json!(TITLE)];
+    for probe in listed(template).iter().chain(probes) {
+        fields.extend([json!(probe).to_string().into(), probe.expression()]);
     }
-    template
+
+    let mut probed = without(template);
+    probed["Resources"][SECRET] = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": {
+        "Name": secret_name(template).unwrap_or(new_name),
+        "Description": "Attributes that cdkd reads during the adoption of this stack",
+        "SecretString": { "Fn::Join": [FIELD_SEPARATOR, fields] },
+    } });
+    probed
 }
 
 pub(super) fn without(template: &Value) -> Value {
     let mut template = template.clone();
+    if let Some(resources) = template.get_mut("Resources").and_then(Value::as_object_mut) {
+        resources.shift_remove(SECRET);
+    }
+
     if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
         outputs.retain(|name, _| !is_probe(name));
     }
@@ -99,36 +107,12 @@ pub(super) fn without(template: &Value) -> Value {
 mod tests {
     use super::*;
 
-    fn probe(is_list: bool) -> Probe {
-        Probe { logical_id: "Lookup".into(), attribute: "Zone.Names".into(), is_list }
-    }
-
     #[test]
-    fn a_full_template_sets_an_output_aside_that_nobody_uses() {
-        let outputs = (0..MOST_OUTPUTS).map(|number| (format!("O{number}"), json!({ "Value": "x" })));
-        let mut template = json!({ "Outputs": outputs.collect::<Map<_, _>>() });
-        template["Outputs"]["O199"]["Export"] = json!({ "Name": "x" });
-        let in_use = ["O198".to_owned()];
-        assert_eq!(room(&template, &in_use), 1);
-        let probing = with(&template, &[probe(false)], &in_use);
-        assert_eq!(probing["Outputs"].as_object().unwrap().len(), MOST_OUTPUTS);
-        assert!(probing["Outputs"]["O197"].is_null());
-        assert_eq!(without(&probing), template);
-        assert_eq!(room(&json!({}), &[]), MOST_OUTPUTS);
-    }
-
-    #[test]
-    fn lists_and_hidden_values_are_read() {
-        for (is_list, text, expected) in [
-            (false, "a,b", json!("a,b")),
-            (false, "*", json!("*")),
-            (false, "*****", json!(MASK)),
-            (true, "a,b|cdkd|c", json!(["a,b", "c"])),
-            (true, "", json!([])),
-        ] {
-            let outputs = Map::from_iter([(probe(is_list).output(), json!(text))]);
-            assert_eq!(probe(is_list).read(&outputs), Some(expected));
-            assert_eq!(probe(!is_list).read(&outputs), None);
-        }
+    fn the_outputs_of_an_earlier_unfinished_adoption_are_taken_back() {
+        let template = json!({
+            "Metadata": { SET_ASIDE: { "Own": r#"{"Value":"x"}"# } },
+            "Outputs": { "CdkdProbe0123": { "Value": { "Fn::GetAtt": ["C", "Key"] } } },
+        });
+        assert_eq!(with(&template, &[], "name")["Outputs"], json!({ "Own": { "Value": "x" } }));
     }
 }

@@ -8,11 +8,12 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::{Code, Error, Result};
+use crate::secrets::attribute_store;
 use crate::template::Scope;
 use crate::template::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
 use crate::template::path::Path;
-use crate::value::Node;
+use crate::value::{Node, Piece, Text};
 
 pub(super) static FUNCTION: Function =
     Function { name: "Fn::Base64", takes: "a string", evaluate: Evaluate::Value(evaluate), analyze };
@@ -24,6 +25,13 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     };
     if let Some(reason) = text.unknown() {
         return Ok(Node::Unknown(reason.clone()));
+    }
+    if text.as_plain().is_none()
+        && let Some(secret) = attribute_store::in_base64(&text)
+    {
+        let mut encoded = Text::default();
+        encoded.push(Piece::Secret(secret));
+        return Ok(Node::Text(encoded));
     }
     match text.as_plain() {
         Some(plain) => Ok(Node::text(STANDARD.encode(plain))),

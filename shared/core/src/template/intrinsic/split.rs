@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::{Evaluate, Function};
 use crate::error::Result;
+use crate::secrets::attribute_store::may_have_delimiter;
 use crate::template::Scope;
 use crate::template::analyzer::Analyzer;
 use crate::template::evaluate::{eval, kind};
@@ -37,6 +38,13 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
     let Some(text) = node.scalar_text() else {
         return Err(FUNCTION.error(&format!("splits a string, not {}", kind(&node)), at));
     };
+    if text.secrets().any(|secret| may_have_delimiter(secret, delimiter)) {
+        let error =
+            FUNCTION.error("cannot split an attribute that an adoption has kept in Secrets Manager", at);
+        return Err(error.hint(
+            "first deploy a change that makes its handler run, such as a new property of the custom resource",
+        ));
+    }
     Ok(Node::List(text.split(delimiter).into_iter().map(Node::Text).collect()))
 }
 
