@@ -1,5 +1,5 @@
 //! `cargo xtask apps` takes applications through their whole life on an emulator: each is planned, deployed, deployed
-//! again without a change, and destroyed. Then nothing of it may be left. A table shows which came through.
+//! again after its upkeep without a change, and destroyed. Then nothing of it may be left. A table shows which came through.
 //!
 //! The snapshots of integration tests, such as those of CDK, often lack the code of their assets. Functions are then
 //! deployed with whatever is there, because nobody calls them. Only the handlers of CDK's own custom resources have to run,
@@ -16,6 +16,9 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Instant;
 
+use cdkd_test_support::laws::DeployedApp;
+use cdkd_test_support::picture::Ignored;
+use cdkd_test_support::settings_secret::Settings;
 use cdkd_test_support::{Inventory, Json, LocalAws, Options, Outcome, Package, cdk};
 use serde_json::{Value, json};
 
@@ -72,7 +75,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let next = || queue.lock().unwrap_or_else(std::sync::PoisonError::into_inner).next();
     let worker = || -> Result<()> {
         let Some(mut folder) = next() else { return Ok(()) };
-        let aws = LocalAws::start(&Options::default())?;
+        let aws = LocalAws::start(&Options::default().fault_proxy())?;
+        Settings::initial("Stack", "sample").create(aws.api())?;
         let assets = format!("cdk-hnb659fds-assets-{}-{}", aws.account(), aws.region());
         aws.api().create_bucket(&assets)?;
         loop {
@@ -137,20 +141,32 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
     if row.failure.is_some() {
         return Ok(row);
     }
-    for (step, seconds) in ["deploy", "deploy again"].into_iter().zip(&mut row.seconds) {
-        let began = Instant::now();
-        let outcome = aws.deploy(&json!({ "assembly": assembly }))?;
-        *seconds = began.elapsed().as_secs_f32();
-        row.failure = row.failure.or_else(|| failure(step, &outcome));
-        let answer = outcome.output.unwrap_or_default();
-        if step == "deploy again" && row.failure.is_none() && answer["outcome"] != "unchanged" {
-            row.failure = Some((step, format!("there should be no change: {}", answer["stacks"])));
-        }
-        if row.failure.is_some() {
-            break;
-        }
-    }
+
+    let began = Instant::now();
+    row.failure = failure("deploy", &aws.deploy(&json!({ "assembly": assembly }))?);
+    row.seconds[0] = began.elapsed().as_secs_f32();
+
     let stacks = stacks(aws)?;
+    if row.failure.is_none() {
+        let app = DeployedApp {
+            aws,
+            stacks: stacks.iter().cloned().collect(),
+            types: types.clone(),
+            ignored: &Ignored::new(),
+            parameters: Vec::new(),
+        };
+        let checked = app.check_stays_unchanged(resources, || {
+            let began = Instant::now();
+            let outcome = aws.deploy(&json!({ "assembly": assembly }))?;
+            row.seconds[1] = began.elapsed().as_secs_f32();
+            match &outcome.output {
+                Some(answer) if answer["outcome"] == "unchanged" => Ok(()),
+                _ => Err(format!("there should be no change: {outcome}")),
+            }
+        });
+        row.failure = checked.err().map(|why| ("deploy again", why));
+    }
+
     let retained = retained(aws, &stacks)?;
     if !stacks.is_empty() {
         let began = Instant::now();

@@ -42,7 +42,7 @@ def handler(event, context):
             boto3.client('ssm').delete_parameter(Name=name)
         else:
             boto3.client('ssm').put_parameter(Name=name, Type='String', Overwrite=True, Value=event['ResourceProperties']['Value'])
-        cfnresponse.send(event, context, 'SUCCESS', {}, name)
+        cfnresponse.send(event, context, 'SUCCESS', {'Receipt': uuid.uuid5(uuid.NAMESPACE_URL, name).hex}, name)
     except Exception as error:
         cfnresponse.send(event, context, 'FAILED', {}, name, reason=str(error))
 `;
@@ -85,8 +85,16 @@ class Shop extends cdk.Stage {
     this.addData(state, this.stacks.data);
     this.addApi(state, this.stacks.api);
     this.addWeb(state, this.stacks.web);
+    for (const role of Object.keys(this.stacks)) this.readSettings(role);
     this.linkedStacks = state.linked ? this.addLinkedStacks(state) : [];
     if (state.tagged) cdk.Tags.of(this).add("team", "shop");
+  }
+
+  /** Lets a stack read a secret that has a password, and settings whose values also stand elsewhere in the app. */
+  readSettings(role) {
+    const fields = ["region", "account", "stack", "name", "parameter", "output", "password"];
+    const values = fields.map((jsonField) => cdk.SecretValue.secretsManager("settings", { jsonField }).unsafeUnwrap());
+    new ssm.StringParameter(this.stacks[role], "Login", { stringValue: [role, ...values].join(" ") });
   }
 
   addData(state, stack) {
@@ -207,7 +215,9 @@ class Shop extends cdk.Stage {
         const resources = [`arn:aws:ssm:*:*:parameter${properties.Permit}*`];
         seeder.addToRolePolicy(new iam.PolicyStatement({ actions: ["ssm:GetParametersByPath"], resources }));
       }
-      new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties }).node.addDependency(seeder);
+      const seed = new cdk.CustomResource(stack, state.seedId, { serviceToken: seeder.functionArn, properties });
+      seed.node.addDependency(seeder);
+      new cdk.CfnOutput(stack, "Receipt", { value: seed.getAttString("Receipt") });
     }
 
     const nested = new cdk.NestedStack(stack, "Operations");

@@ -17,12 +17,6 @@ pub struct World {
     pub aws: LocalAws,
 }
 
-/// How the names of actions begin that only read. Every other action of every service counts as a change.
-const READS: &[&str] = &["BatchCheck", "BatchGet", "Describe", "GET ", "Get", "Head", "List"];
-
-/// The functions that change assets and their storage, and no resources of stacks.
-const OF_ASSETS: &[&str] = &["cdkd-bootstrap", "cdkd-collect-garbage", "cdkd-publish-assets"];
-
 /// Returns the worlds that no test uses now. Their emulators stop when this process ends.
 fn idle() -> MutexGuard<'static, Vec<Pooled>> {
     static IDLE: Mutex<Vec<Pooled>> = Mutex::new(Vec::new());
@@ -335,10 +329,7 @@ impl World {
     /// Returns the calls since a mark that change resources, as `CreateResource AWS::SQS::Queue` if Cloud Control does it, and
     /// otherwise as `CreateQueue` with what the call names.
     pub fn mutations(&self, mark: u64) -> Vec<String> {
-        self.calls_outside(mark)
-            .filter(|request| !READS.iter().any(|word| request.operation.starts_with(word)))
-            .map(|request| format!("{} {}", request.operation, request.resource))
-            .collect()
+        self.aws.mutations(mark)
     }
 
     /// Returns the number of all calls since a mark to Cloud Control, and to services that are called instead of it.
@@ -346,47 +337,12 @@ impl World {
         let provisions = |request: &LogEntry| {
             request.service == "cloudcontrol" || request.function.as_deref() == Some("cdkd-provision")
         };
-        self.calls_outside(mark).filter(provisions).count()
-    }
-
-    /// Returns the calls of cdkd since a mark, without those about its own documents, credentials and assets.
-    fn calls_outside(&self, mark: u64) -> impl Iterator<Item = LogEntry> {
-        let buckets = [self.aws.state_bucket(), self.aws.runs_bucket()];
-        self.since(mark).into_iter().filter(move |request| {
-            let is_own = match request.service.as_str() {
-                "s3" => buckets.contains(&request.resource.split('/').next().unwrap_or_default()),
-                "ssm" => request.resource.starts_with("/cdkd/"),
-                "stepfunctions" => {
-                    request.resource.contains(":cdkd-") || request.operation == "SendTaskSuccess"
-                }
-                "sts" => true,
-                _ => false,
-            };
-            let function = request.function.as_deref().unwrap_or_default();
-            let is_of_cdkd = function.starts_with("cdkd-") && !OF_ASSETS.contains(&function);
-            request.service == "cloudcontrol" || is_of_cdkd && !is_own
-        })
+        self.aws.calls_outside(mark).filter(provisions).count()
     }
 
     /// Returns the objects in the buckets of cdkd that contain a text, also in old versions.
     pub fn find(&self, text: &str) -> Vec<String> {
-        let api = self.aws.api();
-        let mut found = Vec::new();
-        for bucket in [self.aws.state_bucket(), self.aws.runs_bucket()] {
-            for version in api.list_versions(bucket, "").unwrap() {
-                if version.deleted {
-                    continue;
-                }
-                let body = api
-                    .get_object_version(bucket, &version.key, &version.version)
-                    .unwrap()
-                    .unwrap_or_default();
-                if body.windows(text.len()).any(|window| window == text.as_bytes()) {
-                    found.push(format!("{bucket}/{}", version.key));
-                }
-            }
-        }
-        found
+        self.aws.objects_with(text).unwrap()
     }
 }
 

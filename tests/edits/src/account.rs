@@ -1,15 +1,18 @@
 //! An account on an emulator of its own, with cdkd installed, and the folder in which its users have the app.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
+use cdkd_test_support::laws::{self, DeployedApp};
+use cdkd_test_support::picture::{Ignored, Picture, text};
+use cdkd_test_support::settings_secret::Settings;
 use cdkd_test_support::{ACCOUNT, Api, Json, LocalAws, Options, REGION};
 use serde_json::{Value, json};
 
 use crate::history::Commit;
-use crate::inventory::{Ignored, Inventory, text};
 use crate::names::Names;
 use crate::{Result, alarm};
 
@@ -33,18 +36,18 @@ pub struct Account {
 /// The resources of an account at one moment.
 #[derive(Default)]
 pub struct Snapshot {
-    pub inventory: Inventory,
+    pub picture: Picture,
     pub names: Names,
 }
 
 impl Account {
     pub fn start() -> Result<Self> {
-        Self::start_with(&Options::default())
+        Self::start_with(&Options::default().fault_proxy())
     }
 
     /// Starts an account in which other services see a change of a role only after six seconds.
     pub fn start_with_slow_iam() -> Result<Self> {
-        let account = Self::start_with(&Options::default().parameter("PermissionDelay", "7"))?;
+        let account = Self::start_with(&Options::default().fault_proxy().parameter("PermissionDelay", "7"))?;
         account.aws.change_settings(&json!({ "iam_delay": 6 }))?;
         Ok(account)
     }
@@ -61,6 +64,7 @@ impl Account {
         // `cdk bootstrap` writes it, and CloudFormation reads it for each template of CDK.
         let version = json!({ "Name": "/cdk-bootstrap/hnb659fds/version", "Type": "String", "Value": "30" });
         account.api().json(Json::Ssm, "PutParameter", &version)?;
+        Settings::initial("Dev-Data", "Orders").create(account.api())?;
         account.ignore_all()?;
         Ok(account)
     }
@@ -72,7 +76,7 @@ impl Account {
 
     /// Starts an account in which AWS takes no time, so that nothing has to be polled or tried again.
     pub fn start_without_delays() -> Result<Self> {
-        let account = Self::start()?;
+        let account = Self::start_with(&Options::default())?;
         account
             .aws
             .change_settings(&json!({ "cloud_control_delay": 0, "iam_delay": 0, "resource_delay": 0 }))?;
@@ -150,15 +154,32 @@ impl Account {
         Ok(stacks.filter(|stack| !stack.contains('~')).map(str::to_owned).collect())
     }
 
+    /// Checks that the deployed commit changes nothing after a night of upkeep.
+    pub fn check_stays_unchanged(&self, commit: &Commit, seed: usize) -> Result<()> {
+        let app = DeployedApp {
+            aws: &self.aws,
+            stacks: self.stacks()?,
+            types: BTreeSet::new(),
+            ignored: &self.ignored,
+            parameters: vec!["/cdk-bootstrap/hnb659fds/version".to_owned(), "/shop/Dev/setting".to_owned()],
+        };
+        let assembly = commit.assembly.to_string_lossy();
+        app.check_stays_unchanged(seed, || self.run(&["deploy", &assembly, "--app-name", APP_NAME]).map(drop))
+    }
+
+    pub fn check_password_is_not_stored(&self) -> Result<()> {
+        laws::check_password_is_not_stored(&self.aws)
+    }
+
     pub fn snapshot(&self) -> Result<Snapshot> {
-        let inventory = Inventory::take(self.api(), &self.ignored)?;
-        Ok(Snapshot { inventory, names: Names::read(self.api(), self.aws.state_bucket())? })
+        let picture = Picture::take(self.api(), &self.ignored)?;
+        Ok(Snapshot { picture, names: Names::read(self.api(), self.aws.state_bucket())? })
     }
 
     /// Leaves all resources that exist now out of later snapshots.
     pub fn ignore_all(&mut self) -> Result<()> {
-        let inventory = Inventory::take(self.api(), &self.ignored)?;
-        self.ignored.extend(inventory.resources.into_keys());
+        let picture = Picture::take(self.api(), &self.ignored)?;
+        self.ignored.extend(picture.resources.into_keys());
         Ok(())
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use cdkd_test_support::picture::text;
 use cdkd_test_support::{ACCOUNT, Api, Json, Query, REGION};
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use crate::Result;
 use crate::account::{Account, MAPPING, Snapshot};
 use crate::checks::equal::differences_of;
 use crate::history::Commit;
-use crate::inventory::text;
 
 const NAME: &str = "bad-release";
 
@@ -74,8 +74,8 @@ pub fn deploy_and_undo(account: &Account, commit: &Commit, more: &[String]) -> R
 /// Checks that every resource is as it was, and that a new one has a type which the commit retains.
 pub fn check(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
     let mut faults = differences_of(before, after);
-    let before = &before.inventory.resources;
-    let after = &after.inventory.resources;
+    let before = &before.picture.resources;
+    let after = &after.picture.resources;
     let retained = retained_types(&commit.assembly);
     let left = after.keys().filter(|id| !before.contains_key(id) && !retained.contains(&id.r#type));
     faults.extend(left.map(|id| format!("{id} is left")));

@@ -5,7 +5,6 @@ mod account;
 mod alarm;
 mod checks;
 mod history;
-mod inventory;
 mod names;
 mod reference;
 mod refusals;
@@ -94,5 +93,5 @@ fn play_in_ways(history: &History, ways: &[Way], references: &References<'_>, te
             break;
         }
     }
-    team.report
+    team.finish()
 }

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use cdkd_test_support::Api;
+use cdkd_test_support::picture::{Id, id_of, text};
 use serde_json::Value;
 
 use crate::Result;
-use crate::inventory::{Id, id_of, text};
 
 #[derive(Default)]
 pub struct Names {

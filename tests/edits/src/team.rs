@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use cdkd_test_support::picture::Id;
+
 use crate::account::{APP_NAME, Account, Snapshot};
 use crate::checks::data::{self, Markers};
 use crate::checks::equal::Description;
 use crate::checks::plan::Plan;
 use crate::checks::{equal, live, plan};
 use crate::history::Commit;
-use crate::inventory::Id;
 use crate::refusals::{Remedy, remedy};
 use crate::terminal::Terminal;
 use crate::ways::{Additions, Deployer};
@@ -44,6 +45,12 @@ impl Team {
             output: String::new(),
             report: Report::default(),
         })
+    }
+
+    /// Returns the report, after the checks that are needed only once.
+    pub fn finish(mut self) -> Report {
+        self.report.faults.extend(self.account.check_password_is_not_stored().err());
+        self.report
     }
 
     pub fn output(&self) -> &str {
@@ -87,6 +94,7 @@ impl Team {
         if commit.hint.is_some() {
             faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);
         }
+        faults.extend(self.account.check_stays_unchanged(commit, self.report.edits * 7).err());
         faults.extend(live::check(self.account.api(), &self.deployed.names, earlier, commit).err());
         faults.extend(plan::check_nothing_is_left(&self.account, commit).err());
         faults.extend(equal::check(&equal::describe(&self.account, &self.deployed), reference()?).err());
@@ -108,9 +116,9 @@ impl Team {
         let mut faults = Vec::from_iter(alarm::check(&self.deployed, &after, commit).err());
         faults.extend(live::check(self.account.api(), &after.names, Some(commit), earlier).err());
         let is_leftover = |id: &Id, _: &mut _| {
-            !self.deployed.inventory.resources.contains_key(id) && after.names.address(id).is_none()
+            !self.deployed.picture.resources.contains_key(id) && after.names.address(id).is_none()
         };
-        self.leftovers = after.inventory.resources.extract_if(.., is_leftover).map(|(id, _)| id).collect();
+        self.leftovers = after.picture.resources.extract_if(.., is_leftover).map(|(id, _)| id).collect();
         self.deployed = after;
         Ok(faults)
     }
@@ -130,9 +138,9 @@ impl Team {
         faults.extend(live::check(self.account.api(), &after.names, Some(deployed), deployed).err());
         // CloudFormation cannot import a custom resource, so the handler has made a second parameter. The first has no owner now.
         let is_old_seed = |id: &Id, _: &mut _| {
-            id.name.starts_with("/seeds") && self.deployed.inventory.resources.contains_key(id)
+            id.name.starts_with("/seeds") && self.deployed.picture.resources.contains_key(id)
         };
-        self.account.ignored.extend(after.inventory.resources.extract_if(.., is_old_seed).map(|(id, _)| id));
+        self.account.ignored.extend(after.picture.resources.extract_if(.., is_old_seed).map(|(id, _)| id));
         self.deployed = after;
         Ok(faults)
     }
@@ -168,13 +176,13 @@ impl Team {
         for left in
             std::mem::take(&mut self.leftovers).into_iter().filter(|id| after.names.address(id).is_none())
         {
-            after.inventory.resources.remove(&left);
+            after.picture.resources.remove(&left);
             self.account.ignored.insert(left);
         }
         faults.extend(plan::check(&plan, &self.deployed, &after).err());
         faults.extend(self.markers.check(self.account.api(), &plan, &at_risk, commit, &after.names).err());
         for retained in plan.retained().filter_map(|address| self.deployed.names.at(address).ok()) {
-            after.inventory.resources.remove(retained);
+            after.picture.resources.remove(retained);
             self.account.ignored.insert(retained.clone());
         }
         self.deployed = after;
@@ -191,9 +199,9 @@ impl Team {
 
     fn follow_hint(&mut self, commit: &Commit, may_lose_data: bool, additions: &mut Additions) -> Result<()> {
         let remedy = remedy(&self.output, commit, may_lose_data)?;
-        let mut inventory = self.account.snapshot()?.inventory;
-        inventory.resources.retain(|id, _| !self.leftovers.contains(id));
-        if inventory != self.deployed.inventory {
+        let mut picture = self.account.snapshot()?.picture;
+        picture.resources.retain(|id, _| !self.leftovers.contains(id));
+        if picture != self.deployed.picture {
             return Err("a refused deploy has changed resources".to_owned());
         }
         self.report.refusals += 1;
@@ -214,8 +222,8 @@ impl Team {
         }
         self.deployed = self.account.snapshot()?;
         // CDK retains the log groups of functions.
-        let Snapshot { inventory, names } = &mut self.deployed;
-        let retained = inventory
+        let Snapshot { picture, names } = &mut self.deployed;
+        let retained = picture
             .resources
             .extract_if(.., |id, _| id.r#type == "AWS::Logs::LogGroup" && names.address(id).is_none());
         self.account.ignored.extend(retained.map(|(id, _)| id));

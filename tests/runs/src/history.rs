@@ -30,6 +30,9 @@ pub struct History {
     /// Whether each request to Cloud Control takes up to several seconds.
     #[serde(default, rename = "hasSlowResources")]
     pub has_slow_resources: bool,
+    /// Whether the apps read a [secret with settings](crate::aws::settings), and have to stay unchanged after a night of upkeep.
+    #[serde(default, rename = "readsSettings")]
+    pub reads_settings: bool,
     /// The family of resource types, if the history is about the [lifecycle](crate::lifecycle) of resources.
     #[serde(default)]
     pub family: Option<usize>,
@@ -47,6 +50,7 @@ impl fmt::Display for History {
             ("abroad", json!(self.abroad)),
             ("onlyMoves", json!(self.only_moves.then_some(true))),
             ("hasSlowResources", json!(self.has_slow_resources.then_some(true))),
+            ("readsSettings", json!(self.reads_settings.then_some(true))),
             ("family", json!(self.family)),
         ];
         for (name, value) in settings.iter().filter(|(_, value)| !value.is_null()) {

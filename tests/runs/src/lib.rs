@@ -81,6 +81,7 @@ impl History {
 
     fn play_in(&self, account: &aws::Account, finishes: bool) -> Result<Coverage, Violation> {
         account.lambda.stacks_per_wave.set(self.stacks_per_wave);
+        account.reads_settings.set(self.reads_settings);
         account.abroad.set(self.abroad);
         account.cloud_control.borrow_mut().are_slow = self.has_slow_resources;
         let played =

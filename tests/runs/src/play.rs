@@ -1,6 +1,7 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
 mod adoptions;
+mod laws;
 mod moves;
 mod rollbacks;
 
@@ -718,6 +719,9 @@ impl Player<'_> {
             };
             match self.run(intent, None, &[]).await? {
                 (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
+                (run, _) if run.has_succeeded() && self.account.reads_settings.get() => {
+                    return Box::pin(self.check_stays_unchanged(&deploy, &run)).await;
+                }
                 _ => return Ok(()),
             }
         }

@@ -13,7 +13,7 @@ use crate::aws::cloud::{
 };
 use crate::aws::cloudformation::{NESTED, macros};
 use crate::aws::lambda::EXEC_ROLE;
-use crate::aws::{ACCOUNT, CDK_BUCKET, LEAKED, REGION, SECRET, reference_to, region_of, role_arn};
+use crate::aws::{ACCOUNT, CDK_BUCKET, LEAKED, REGION, account, reference_to, region_of, role_arn, settings};
 
 /// The parameter of every stack.
 pub const WORD: &str = "Word";
@@ -69,6 +69,9 @@ impl<'s> Templates<'s> {
                 templates.add_alias(*slot, resource);
             }
         }
+        if account().reads_settings.get() {
+            templates.add_outputs_of_settings_and_handlers();
+        }
         for (number, value) in &stack.outputs {
             templates.root["Outputs"][output_name(*number)] =
                 json!({ "Value": templates.value(value, false) });
@@ -115,6 +118,18 @@ impl<'s> Templates<'s> {
 
     const fn of(&mut self, is_nested: bool) -> &mut Value {
         if is_nested { &mut self.nested } else { &mut self.root }
+    }
+
+    fn add_outputs_of_settings_and_handlers(&mut self) {
+        self.root["Outputs"]["Login"] = json!({ "Value": settings::references() });
+
+        for (slot, resource) in
+            self.stack.resources.iter().filter(|(_, resource)| resource.kind == Kind::Custom)
+        {
+            let id = resource.logical_id(*slot);
+            self.of(is_nested(*slot))["Outputs"][format!("{id}Receipt")] =
+                json!({ "Value": { "Fn::GetAtt": [id, "Receipt"] } });
+        }
     }
 
     fn add_alias(&mut self, slot: Slot, function: &Resource) {
@@ -200,7 +215,7 @@ impl<'s> Templates<'s> {
                 let read = json!({ "StackName": stack, "Region": region_of(*stack), "OutputName": output_name(*number) });
                 return json!({ "Fn::GetStackOutput": read });
             }
-            Source::Secret => return json!(reference_to(SECRET)),
+            Source::Secret => return json!(settings::references()),
             Source::Leaked => return json!(reference_to(LEAKED)),
             Source::Parameter => (json!({ "Ref": WORD }), WORD.to_owned()),
             Source::Ref(_) => (json!({ "Ref": id }), format!("{id}Ref")),

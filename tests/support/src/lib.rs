@@ -29,10 +29,14 @@ mod executions;
 pub mod init_app;
 mod install;
 mod inventory;
+pub mod laws;
 mod local;
 mod look;
 mod objects;
+pub mod picture;
 mod process;
+pub mod settings_secret;
+mod traces;
 mod xml;
 
 pub use api::{Api, Json, Query, Response};

@@ -1,5 +1,5 @@
 //! `cargo xtask apps --adopt` takes templates through their whole life. CloudFormation creates each of them. cdkd adopts it, plans no
-//! change, finds no drift, deploys an edit, gives it back, and adopts and destroys it.
+//! change, finds no drift, deploys an edit, changes nothing after its upkeep, gives it back, and adopts and destroys it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,6 +14,9 @@ use cdkd_core::schema;
 use cdkd_core::state::Record;
 use cdkd_core::template::for_cloudformation::in_ascii;
 use cdkd_offline::stack::OfflineStack;
+use cdkd_test_support::laws::{self, DeployedApp};
+use cdkd_test_support::picture::{Ignored, Picture};
+use cdkd_test_support::settings_secret::Settings;
 use cdkd_test_support::{Inventory, LocalAws, Options, Package, Query, cdk};
 use serde_json::{Value, json};
 
@@ -123,7 +126,9 @@ pub fn run(folder: &Path, at_once: usize) -> Result<()> {
 fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     let step = |step: &'static str| move |why: String| format!("{step}: {why}");
     let folder = write_assembly(name, &prepared, &prepared.template)?;
-    let life = Life { aws: LocalAws::start(&Options::default())?, folder, prepared };
+    let life = Life { aws: LocalAws::start(&Options::default().fault_proxy())?, folder, prepared };
+    Settings::initial(STACK, "sample").create(life.aws.api())?;
+    let installation = Picture::take(life.aws.api(), &Ignored::new())?.resources.into_keys().collect();
     life.create().map_err(step("create"))?;
     let created = life.resources()?;
     let inventory = life.inventory()?;
@@ -136,6 +141,7 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     life.cdkdctl(&["drift", STACK, "--fail"]).map_err(step("drift"))?;
     write_assembly(name, &life.prepared, &edited(&life.prepared.template))?;
     life.cdkdctl(&["deploy", "--yes"]).map_err(step("edit"))?;
+    life.check_stays_unchanged(&installation, created.len()).map_err(step("the same app"))?;
     life.cdkdctl(&["release", STACK, "--yes"]).map_err(step("release"))?;
     let released = life.resources()?;
     let mut imported = created.iter().filter(|(_, (type_name, _))| is_importable(type_name));
@@ -247,10 +253,26 @@ impl Life {
         }
     }
 
-    fn inventory(&self) -> Result<Inventory> {
+    fn importable_types(&self) -> BTreeSet<String> {
         let resources = self.prepared.template["Resources"].as_object().into_iter().flatten();
-        let types: BTreeSet<&str> = resources.filter_map(|(_, resource)| resource["Type"].as_str()).collect();
-        Ok(self.aws.api().inventory(types.into_iter().filter(|type_name| is_importable(type_name)))?)
+        let types = resources.filter_map(|(_, resource)| resource["Type"].as_str());
+        types.filter(|type_name| is_importable(type_name)).map(str::to_owned).collect()
+    }
+
+    fn inventory(&self) -> Result<Inventory> {
+        Ok(self.aws.api().inventory(self.importable_types().iter().map(String::as_str))?)
+    }
+
+    fn check_stays_unchanged(&self, ignored: &Ignored, seed: usize) -> Result<()> {
+        let declared = self.prepared.template["Parameters"].as_object().into_iter().flatten();
+        let defaults = declared.filter_map(|(_, parameter)| parameter["Default"].as_str());
+        let given = self.prepared.parameters.values().map(String::as_str);
+        let parameters = given.chain(defaults).filter(|value| !value.is_empty()).map(str::to_owned).collect();
+
+        let stacks = vec![STACK.to_owned()];
+        let app = DeployedApp { aws: &self.aws, stacks, types: self.importable_types(), ignored, parameters };
+        app.check_stays_unchanged(seed, || self.cdkdctl(&["deploy", "--yes"]))?;
+        laws::check_password_is_not_stored(&self.aws)
     }
 
     /// Runs a command in the folder of the assembly. What it prints is kept there.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_test_support::settings_secret::Settings;
 use serde_json::{Map, Value, json};
 
 pub const BUCKET: &str = "stand-ins";
@@ -11,6 +12,15 @@ const HANDLER: &str = "stand-in-handler";
 /// The export with the id of a hosted zone.
 const ZONE: &str = "stand-in-zone";
 const PLACE: &str = "us-east-1:123456789012";
+
+/// Each create draws new values. The physical id keeps them for updates, without showing them.
+const HANDLER_CODE: &str = "import cfnresponse, json, uuid
+def handler(event, context):
+    name = event.get('PhysicalResourceId') or uuid.uuid4().hex
+    drawn = 'sample' + uuid.uuid5(uuid.NAMESPACE_URL, name).hex[:6]
+    data = json.dumps(event['ResourceProperties']['StandInData']).replace('sample', drawn)
+    cfnresponse.send(event, context, 'SUCCESS', json.loads(data), name)
+";
 
 /// A template with its stand-ins, and what has to exist before it is deployed.
 pub struct Prepared {
@@ -51,6 +61,7 @@ pub fn prepare(mut template: Value) -> Prepared {
             _ => {}
         }
     }
+    template["Resources"]["StandInLogin"] = json!({ "Type": "AWS::SSM::Parameter", "Properties": { "Type": "String", "Value": Settings::references() } });
     if let Some(mappings) = template.get_mut("Mappings") {
         replace_placeholders(mappings);
     }
@@ -172,16 +183,13 @@ fn nested_template(parameters: Option<&Value>, attributes: &Map<String, Value>) 
 }
 
 fn surroundings(uses: &Uses) -> Value {
-    let code = "import cfnresponse\ndef handler(event, context):\n    \
-                data = event['ResourceProperties']['StandInData']\n    \
-                cfnresponse.send(event, context, 'SUCCESS', data, event['LogicalResourceId'])\n";
     let trust = json!({ "Version": "2012-10-17", "Statement": [
         { "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" },
     ] });
     let mut template = json!({ "Resources": {
         "Role": { "Type": "AWS::IAM::Role", "Properties": { "AssumeRolePolicyDocument": trust } },
         "Handler": { "Type": "AWS::Lambda::Function", "Properties": {
-            "FunctionName": HANDLER, "Code": { "ZipFile": code }, "Handler": "index.handler", "Runtime": "python3.13",
+            "FunctionName": HANDLER, "Code": { "ZipFile": HANDLER_CODE }, "Handler": "index.handler", "Runtime": "python3.13",
             "Timeout": 60, "Role": { "Fn::GetAtt": ["Role", "Arn"] },
         } },
         "Secret": { "Type": "AWS::SecretsManager::Secret", "Properties": { "Name": SECRET, "SecretString": "a sample of a secret" } },

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_test_support::picture::{Id, MARKER, text};
 use cdkd_test_support::{Api, Json};
 use serde_json::json;
 
 use super::plan::Plan;
 use crate::Result;
 use crate::history::Commit;
-use crate::inventory::{Id, MARKER, text};
 use crate::names::Names;
 
 /// Returns the addresses of the stores that a commit may rightly lose: those that it removes, those that need a replacement, and

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_test_support::picture::{Id, differences, without_empty};
 use serde_json::Value;
 
 use crate::Result;
 use crate::account::{Account, Snapshot};
-use crate::inventory::{Id, without_empty};
 
 /// The resources of an account, with addresses in the place of generated names.
 pub type Description = BTreeMap<Id, Value>;
@@ -16,7 +16,7 @@ pub fn describe(account: &Account, snapshot: &Snapshot) -> Description {
     let replace_names = snapshot.names.replacer();
     let endpoint = account.api().endpoint();
     let replace = |text: &str| replace_names(text).replace(&endpoint, "");
-    let resources = snapshot.inventory.resources.iter();
+    let resources = snapshot.picture.resources.iter();
     resources
         .map(|(id, description)| {
             (Id::new(&id.r#type, &replace(&id.name)), without_empty(normalized(description, &replace)))
@@ -57,8 +57,8 @@ fn normalized(value: &Value, replace: &impl Fn(&str) -> String) -> Value {
 /// Says how the resources of an earlier snapshot have changed.
 pub fn differences_of(before: &Snapshot, after: &Snapshot) -> Vec<String> {
     let mut found = Vec::new();
-    for (id, was) in &before.inventory.resources {
-        let is = after.inventory.resources.get(id).unwrap_or(&Value::Null);
+    for (id, was) in &before.picture.resources {
+        let is = after.picture.resources.get(id).unwrap_or(&Value::Null);
         found.extend(differences(&id.to_string(), is, was));
     }
     found
@@ -74,19 +74,4 @@ pub fn check(found: &Description, first: &Description) -> Result<()> {
         }
     }
     super::none("the account differs from a first deploy", &faults)
-}
-
-/// Says in which members a description differs from the expected one.
-pub fn differences(place: &str, found: &Value, expected: &Value) -> Vec<String> {
-    match (found.as_object(), expected.as_object()) {
-        _ if found == expected => Vec::new(),
-        (Some(one), Some(other)) => {
-            let names: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
-            names
-                .into_iter()
-                .flat_map(|name| differences(&format!("{place} {name}"), &found[name], &expected[name]))
-                .collect()
-        }
-        _ => vec![format!("{place} is {found}, and not {expected}")],
-    }
 }

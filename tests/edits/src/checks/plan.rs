@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_test_support::picture::{Id, differences, id_of, items, text};
 use serde_json::Value;
 
 use crate::Result;
 use crate::account::{APP_NAME, Account, Snapshot};
 use crate::history::Commit;
-use crate::inventory::{Id, id_of, items, text};
 
 /// What a plan has shown. A row is that of a resource in `docs/internals/run-documents.md`.
 pub struct Plan {
@@ -94,7 +94,7 @@ pub fn check(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Result<()> {
     let mut faults = unannounced(plan, before, after);
     faults.extend(not_done(plan, before, after));
     let policies = |snapshot: &Snapshot| {
-        snapshot.inventory.resources.keys().filter(|id| id.r#type == "AWS::IAM::Policy").count()
+        snapshot.picture.resources.keys().filter(|id| id.r#type == "AWS::IAM::Policy").count()
     };
     if policies(after) > policies(before) && !plan.widens_permissions {
         faults.push("a role has another policy, but no permission was shown as wider".to_owned());
@@ -104,17 +104,15 @@ pub fn check(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Result<()> {
 
 /// Returns the changes in the account that the plan has not shown.
 fn unannounced(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Vec<String> {
-    let old = &before.inventory.resources;
-    let new = &after.inventory.resources;
+    let old = &before.picture.resources;
+    let new = &after.picture.resources;
     let mut faults = Vec::new();
     for id in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         let (snapshot, operations, fault): (_, &[&str], _) = match (old.get(id), new.get(id)) {
             (None, _) => (after, &["create", "replace"], "was created".to_owned()),
             (_, None) => (before, &["delete", "replace"], "was deleted".to_owned()),
             (Some(old), Some(new)) if old == new => continue,
-            (Some(old), Some(new)) => {
-                (after, &["update", "check"], super::equal::differences("", new, old).join(";"))
-            }
+            (Some(old), Some(new)) => (after, &["update", "check"], differences("", new, old).join(";")),
         };
         // An update of a custom resource may create and delete objects, and a new policy may take the place of another.
         let of_part = ["create", "update", "check", "replace", "delete"];
@@ -128,8 +126,8 @@ fn unannounced(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Vec<String> 
 
 /// Returns what the plan has shown, and the account does not.
 fn not_done(plan: &Plan, before: &Snapshot, after: &Snapshot) -> Vec<String> {
-    let existed = |id| before.inventory.resources.contains_key(id);
-    let exists = |id| after.inventory.resources.contains_key(id);
+    let existed = |id| before.picture.resources.contains_key(id);
+    let exists = |id| after.picture.resources.contains_key(id);
     let retained: Vec<&str> = plan.retained().collect();
     let mut faults = Vec::new();
     for (address, row) in plan.rows.iter().filter(|(_, row)| id_of(text(&row["type"]), "").is_some()) {

@@ -186,6 +186,8 @@ pub struct Cloud {
     pub resources: BTreeMap<String, Resource>,
     /// The changes since the last check.
     pub changes: Vec<Change>,
+    /// The changes that the last check has taken.
+    pub checked_changes: Vec<Change>,
     /// The serials of the queues that have ever had the mark of those that a template retains.
     pub retained: BTreeSet<u64>,
     /// Whether somebody has given [`POWERLESS`] its permissions, and has brought the handlers back that were gone.

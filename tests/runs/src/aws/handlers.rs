@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use cdkd_core::digest::Digest;
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
 use super::cloud::{Actor, CUSTOM, Change, Operation, Refusal, text};
 use super::faults::failure;
 use super::functions::set;
-use super::{Account, http};
+use super::{Account, REGION, http};
 use crate::lifecycle::api::handler;
 use crate::lifecycle::types::HANDLER;
 
@@ -57,7 +58,12 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
             Operation::Delete => cloud.delete(&actor, &id).map(|()| id.clone()).or(Ok(id.clone())),
         };
         match done {
-            Ok(id) => json!({ "Status": "SUCCESS", "PhysicalResourceId": id }),
+            Ok(id) => {
+                // Each create gives another receipt, and an update keeps it.
+                let serial = cloud.resources.get(&id).map_or(0, |resource| resource.serial);
+                let receipt = format!("{REGION}/{}", Digest::of(&serial.to_be_bytes()));
+                json!({ "Status": "SUCCESS", "PhysicalResourceId": id, "Data": { "Receipt": receipt } })
+            }
             Err(why) => json!({ "Status": "FAILED", "PhysicalResourceId": id, "Reason": format!("{why:?}") }),
         }
     };

@@ -14,6 +14,7 @@ pub mod lambda;
 pub mod reviewer;
 pub mod s3;
 pub mod services;
+pub mod settings;
 pub mod step_functions;
 
 use std::cell::{Cell, RefCell};
@@ -52,7 +53,9 @@ pub fn reference_to(secret: (&str, &str)) -> String {
 pub fn revealed(text: &str) -> String {
     [SECRET, LEAKED]
         .iter()
-        .fold(text.to_owned(), |text, secret| text.replace(&reference_to(*secret), secret.1))
+        .fold(text.replace(&settings::references(), &settings::values()), |text, secret| {
+            text.replace(&reference_to(*secret), secret.1)
+        })
 }
 
 pub fn region_of(stack: StackName) -> &'static str {
@@ -82,6 +85,10 @@ pub struct Account {
     pub responses: RefCell<handlers::Responses>,
     /// The stack that is in the second region.
     pub abroad: Cell<Option<StackName>>,
+    /// Whether the apps read the [secret with settings](settings).
+    pub reads_settings: Cell<bool>,
+    /// The version of that secret that has values of the deployed app, once there is one.
+    pub drawn_settings: RefCell<Option<String>>,
     pub lambda: lambda::Lambda,
     pub executions: RefCell<step_functions::Executions>,
     pub reviewer: RefCell<reviewer::Reviewer>,

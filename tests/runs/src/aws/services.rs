@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::cloud::{Actor, Cloud, Operation, QUEUE, Refusal, queue_url, text};
 use super::cloud_control::{Call, Ended, ResourceHandlers};
 use super::faults::{Failing, failure};
-use super::{ACCOUNT, LEAKED, SECRET};
+use super::{ACCOUNT, LEAKED, SECRET, account, settings};
 
 pub fn unknown(action: &str) -> ! {
     panic!("the simulation does not know the action `{action}`")
@@ -120,15 +120,32 @@ pub fn parameter_store(cloud: &Cloud, action: &str, input: &Value) -> Result<Val
 }
 
 pub fn secrets_manager(action: &str, input: &Value) -> Result<Value, Failure> {
-    let found = [SECRET, LEAKED].into_iter().find(|(name, _)| input["SecretId"] == *name);
-    let (_, value) =
+    const CURRENT: &str = "00000000-0000-4000-8000-000000000001";
+    const PENDING: &str = "00000000-0000-4000-8000-000000000002";
+
+    let document = settings::document().to_string();
+    let found = [SECRET, LEAKED, (settings::NAME, &document)]
+        .into_iter()
+        .find(|(name, _)| input["SecretId"] == *name);
+    let (name, value) =
         found.ok_or_else(|| failure(400, "ResourceNotFoundException", "There is no such secret."))?;
-    let version = "00000000-0000-4000-8000-000000000001";
+
+    let pending = if name == settings::NAME { account().drawn_settings.borrow().clone() } else { None };
+    let mut stages = vec![(CURRENT, ["AWSCURRENT"])];
+    if pending.is_some() {
+        stages.push((PENDING, ["AWSPENDING"]));
+    }
+
     Ok(match action {
-        "GetSecretValue" => json!({ "SecretString": value, "VersionId": version }),
-        "DescribeSecret" => json!({ "VersionIdsToStages": { version: ["AWSCURRENT"] } }),
+        "GetSecretValue" if input["VersionId"] == PENDING => {
+            json!({ "SecretString": pending, "VersionId": PENDING })
+        }
+        "GetSecretValue" => json!({ "SecretString": value, "VersionId": CURRENT }),
+        "DescribeSecret" => json!({ "VersionIdsToStages": Value::from_iter(stages) }),
         "ListSecretVersionIds" => {
-            json!({ "Versions": [{ "VersionId": version, "VersionStages": ["AWSCURRENT"] }] })
+            let versions =
+                stages.iter().map(|(id, stages)| json!({ "VersionId": id, "VersionStages": stages }));
+            json!({ "Versions": versions.collect::<Value>() })
         }
         _ => unknown(action),
     })

@@ -46,6 +46,8 @@ pub enum Invariant {
     /// No needless refusal: a refusal has a reason.
     NoNeedlessRefusal,
     NoDeadEnd,
+    /// The same app changes nothing, whatever upkeep has run in between.
+    SameAppChangesNothing,
     NoInternalError,
     /// No run gets around a rule of the installation, deletes while an alarm is on, or lets a lasting stack expire.
     GuardsHold,
@@ -319,6 +321,7 @@ impl Checker {
         self.known = known.into();
         self.note_imported(runs, &after);
         self.early_outcomes.extend(early_outcomes);
+        account.cloud.borrow_mut().checked_changes = changes;
         self.view = after;
         self.narrow_owners();
         Ok(reason)

@@ -9,7 +9,7 @@ use super::view::View;
 use super::{COMPLETE, Checked, Invariant, Scene, ensure};
 use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::{Operation, text};
-use crate::aws::{LEAKED, SECRET, revealed};
+use crate::aws::{LEAKED, revealed, settings};
 use crate::run::{Command, Run};
 use crate::synthesis::{DEFAULT_WORD, NOTHING, TAG, asset_of};
 
@@ -107,7 +107,7 @@ impl Scene<'_> {
             Source::Ref(_) => id,
             Source::Arn(_) => attribute("Arn"),
             Source::ValueOf(_) => attribute("Value"),
-            Source::Secret => SECRET.1.to_owned(),
+            Source::Secret => settings::values(),
             Source::Leaked => LEAKED.1.to_owned(),
             Source::Read(producer, number) => {
                 // Another run may have changed the output since, and a stack that leaves is read before it goes.

@@ -51,7 +51,7 @@ pub struct Seen {
     /// The values of its exports, also of those that are being withdrawn.
     pub exports: BTreeMap<String, String>,
     /// The values of its outputs, by their names.
-    outputs: BTreeMap<String, String>,
+    pub outputs: BTreeMap<String, String>,
     pub withdrawn: BTreeSet<String>,
     pub retired: BTreeSet<String>,
     /// The rows of its records, as a text.

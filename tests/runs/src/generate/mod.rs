@@ -107,7 +107,7 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
         7 => Some(2),
         _ => None,
     };
-    History { seed, stacks_per_wave, abroad, steps, ..History::default() }
+    History { seed, stacks_per_wave, abroad, reads_settings: true, steps, ..History::default() }
 }
 
 impl Generator {

@@ -13,7 +13,7 @@ use cdkd_core::protocol::journal::TOKEN_LIFE;
 use super::{COMPLETE, Invariant, Scene, Violation};
 use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
 use crate::aws::cloud::{Change, Operation, PARAMETER, QUEUE, Refusal, named_by, text};
-use crate::aws::{CDK_BUCKET, LEAKED, SECRET, reference_to};
+use crate::aws::{CDK_BUCKET, LEAKED, reference_to, settings};
 use crate::history::Rule;
 use crate::run::{Command, Run};
 use crate::runtime;
@@ -331,7 +331,7 @@ impl<'a> PlannedStacks<'a> {
         match source {
             Source::Nothing => NOTHING.to_owned(),
             Source::Word(number) => format!("w{number}"),
-            Source::Secret => reference_to(SECRET),
+            Source::Secret => settings::references(),
             Source::Leaked => reference_to(LEAKED),
             Source::Parameter => match intent.restored.get(&name).or(intent.parameter.as_ref()) {
                 Some(word) if intent.versions.contains_key(&name) => word.clone(),

@@ -2,8 +2,7 @@
 
 use serde_json::json;
 
-use super::{Survey, items, only, text};
-use crate::Result;
+use super::{Result, Survey, items, only, text};
 
 pub fn add(survey: &mut Survey<'_>) -> Result<()> {
     for api in items(&survey.get("apigateway", "/restapis?limit=500")?["item"]) {

@@ -1,11 +1,10 @@
 //! Buckets, tables and secrets.
 
-use cdkd_test_support::{Json, Xml};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Survey, items, json_of, only, parsed, text};
-use crate::Result;
+use super::{Result, Survey, items, json_of, only, parsed, text};
+use crate::{Json, Xml};
 
 /// The key of the object that stands for the data of users. A first deploy has none, so descriptions leave it out.
 pub const MARKER: &str = "marker";

@@ -1,4 +1,4 @@
-//! Everything in an account, as the services themselves describe it. Neither Cloud Control nor a state record is asked.
+//! A picture is everything in an account, as the services themselves describe it. No state record is read.
 //!
 //! A description leaves out what differs between two equal deploys, such as times, and what has a resource of its own.
 
@@ -11,12 +11,14 @@ mod storage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use cdkd_test_support::{Api, Xml};
 use http::Method;
 use serde_json::{Value, json};
 pub use storage::MARKER;
 
-use crate::Result;
+use crate::{Api, Json, Xml};
+
+/// An error says what is wrong in words.
+pub type Result<T> = std::result::Result<T, String>;
 
 /// A resource in an account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,11 +75,11 @@ pub fn id_of(r#type: &str, physical_id: &str) -> Option<Id> {
 pub type Ignored = BTreeSet<Id>;
 
 #[derive(Default, PartialEq)]
-pub struct Inventory {
+pub struct Picture {
     pub resources: BTreeMap<Id, Value>,
 }
 
-impl Inventory {
+impl Picture {
     pub fn take(api: &Api, ignored: &Ignored) -> Result<Self> {
         let mut survey = Survey { api, ignored, found: Self::default() };
         for add in [api_gateway::add, lambda::add, management::add, messaging::add, storage::add] {
@@ -85,13 +87,56 @@ impl Inventory {
         }
         Ok(survey.found)
     }
+
+    /// Adds what Cloud Control shows of these types, unless their own services have described them.
+    pub fn add_types(&mut self, api: &Api, types: &BTreeSet<String>) -> Result<()> {
+        let described: BTreeSet<String> = self.resources.keys().map(|id| id.r#type.clone()).collect();
+
+        for (type_name, identifier) in api.inventory(types.difference(&described).map(String::as_str))? {
+            let request = json!({ "TypeName": type_name, "Identifier": identifier });
+            let found = api.json(Json::CloudControl, "GetResource", &request)?;
+            let model = parsed(&found["ResourceDescription"]["Properties"]);
+            self.resources.insert(Id::new(&type_name, &identifier), model);
+        }
+        Ok(())
+    }
+
+    /// Says what has come, gone or changed since an earlier picture.
+    pub fn changes_since(&self, earlier: &Self) -> Vec<String> {
+        let ids: BTreeSet<&Id> = self.resources.keys().chain(earlier.resources.keys()).collect();
+
+        let mut changes = Vec::new();
+        for id in ids {
+            match (self.resources.get(id), earlier.resources.get(id)) {
+                (Some(is), Some(was)) => changes.extend(differences(&id.to_string(), is, was)),
+                (Some(_), None) => changes.push(format!("{id} is new")),
+                (None, _) => changes.push(format!("{id} is gone")),
+            }
+        }
+        changes
+    }
 }
 
-/// An inventory that is being taken.
+/// Says in which members a description differs from the expected one.
+pub fn differences(place: &str, found: &Value, expected: &Value) -> Vec<String> {
+    match (found.as_object(), expected.as_object()) {
+        _ if found == expected => Vec::new(),
+        (Some(one), Some(other)) => {
+            let names: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
+            names
+                .into_iter()
+                .flat_map(|name| differences(&format!("{place} {name}"), &found[name], &expected[name]))
+                .collect()
+        }
+        _ => vec![format!("{place} is {found}, and not {expected}")],
+    }
+}
+
+/// A picture that is being taken.
 struct Survey<'a> {
     api: &'a Api,
     ignored: &'a Ignored,
-    found: Inventory,
+    found: Picture,
 }
 
 impl Survey<'_> {

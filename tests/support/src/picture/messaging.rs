@@ -1,10 +1,9 @@
 //! Queues, topics, EventBridge rules and state machines.
 
-use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
-use super::{Survey, items, only, parsed, text};
-use crate::Result;
+use super::{Result, Survey, items, only, parsed, text};
+use crate::{Json, Query};
 
 pub fn add(survey: &mut Survey<'_>) -> Result<()> {
     add_queues(survey)?;

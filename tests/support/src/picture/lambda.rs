@@ -1,11 +1,10 @@
 //! Functions with their versions, aliases and permissions, layers, and sources of events.
 
-use cdkd_test_support::Archive;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Survey, items, only, parsed, text};
-use crate::Result;
+use super::{Result, Survey, items, only, parsed, text};
+use crate::Archive;
 
 const FUNCTIONS: &str = "/2015-03-31/functions";
 const SETTINGS: &str =

@@ -1,10 +1,9 @@
 //! Roles, parameters, log groups, alarms, and the stacks that cdkd may have made in CloudFormation.
 
-use cdkd_test_support::{Json, Query};
 use serde_json::{Value, json};
 
-use super::{Survey, items, json_of, only, text};
-use crate::Result;
+use super::{Result, Survey, items, json_of, only, text};
+use crate::{Json, Query};
 
 const ALARM: &str = "Namespace MetricName Dimensions Threshold EvaluationPeriods ComparisonOperator";
 
