@@ -23,7 +23,7 @@ use cdkd_core::state::{Change, Record};
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result};
 
-use crate::retained;
+use crate::{masked, retained};
 
 /// The hint that `check` passes when its own listing has shown that a stack has no journal.
 pub(crate) const NO_JOURNAL: u64 = 0;
@@ -81,6 +81,8 @@ pub(crate) async fn stack(
     let with_parameters = healed.as_ref().or(found.root.as_ref()).unwrap_or(&new);
     let bound = invocation.lookups.bind(inputs, with_parameters, &stack_id, lookups).await?;
     let mut stack = UnplannedStack::new(bound, found, deployed, account, &run.execution);
+    stack.has_healed_attributes =
+        Box::pin(masked::heal_attributes(invocation, &key.region, &mut stack.record)).await?;
     stack.begun_at = begun_at;
     if run.dry_run {
         stack.open_calls = journal.open.into_iter().map(|open| open.intent.logical_id).collect();

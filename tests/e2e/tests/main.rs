@@ -49,6 +49,7 @@ mod lifecycle;
 mod local;
 mod locks;
 mod macros;
+mod masked;
 mod moves;
 mod neighbours;
 mod nested;

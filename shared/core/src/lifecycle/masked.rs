@@ -9,7 +9,7 @@ use super::engine::{Engine, all_recorded, put};
 use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::plan::masked::{
-    assume_same, attributes_from_users, name_values, needlessly_masked_attributes, undecided_pointers,
+    assume_same, attributes_from_users, name_values, readable_masked_attributes, undecided_pointers,
 };
 use crate::plan::snapshots::{self, Capture};
 use crate::plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
@@ -135,7 +135,7 @@ impl Engine<'_> {
     }
 
     async fn read_masked_attributes(&self, logical_id: &str) -> Result<()> {
-        let names = self.record().view(logical_id).map(needlessly_masked_attributes).unwrap_or_default();
+        let names = self.record().view(logical_id).map(readable_masked_attributes).unwrap_or_default();
         if names.is_empty() {
             return Ok(());
         }
@@ -147,6 +147,9 @@ impl Engine<'_> {
             if let Some(value) = live.get(&name) {
                 attributes.insert(name, value.clone());
             }
+        }
+        if attributes == state.attributes() {
+            return Ok(());
         }
         state.set_attributes(attributes);
         self.change(vec![put(logical_id, state)]).await.map(drop)

@@ -253,8 +253,6 @@ impl Planner<'_> {
         let unread = self.unread(&desired);
         let is_certain = desired.unknown().is_none();
         let with_unknowns = (!is_certain).then(|| desired.clone());
-        let is_healed = masked::uses_needless_mask(&desired, self.record)
-            || same_type.is_some_and(|state| !masked::needlessly_masked_attributes(state).is_empty());
         let before = state.map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
         let mut desired = with_stack_tags(schema, desired.into_preview(), &tags);
         schema::coerce(schema, &mut desired);
@@ -291,9 +289,7 @@ impl Planner<'_> {
                 RequiredChange::Replace { because } => (Operation::Replace, because),
                 _ if assumed.is_some() => (Operation::Update, schema::changed(&before, &desired)),
                 RequiredChange::Update { changed } => (Operation::Update, changed),
-                RequiredChange::Same if met_change || is_doubtful || is_healed => {
-                    (Operation::Check, Vec::new())
-                }
+                RequiredChange::Same if met_change || is_doubtful => (Operation::Check, Vec::new()),
                 RequiredChange::Same if differs_on_record(state, resource, own) => {
                     (Operation::Note, Vec::new())
                 }

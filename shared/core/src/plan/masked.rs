@@ -7,8 +7,11 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::json;
+use crate::name::{Account, Region};
+use crate::provider::{Subject, choose};
 use crate::schema;
 use crate::secrets::attribute_store;
+use crate::secrets::chance::is_arn;
 use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
 use crate::state::{Record, ResourceState};
@@ -81,18 +84,14 @@ fn has_mask(text: &str) -> bool {
     text.contains(MASK) && !text.contains("****")
 }
 
-/// Returns the attributes that are masked although they cannot have a secret, and that AWS can tell again. Earlier versions of cdkd
-/// have masked whatever matched any secret of the stack.
-pub fn needlessly_masked_attributes(state: &ResourceState) -> Vec<String> {
+/// Returns the masked attributes that AWS can tell again. Earlier versions of cdkd have masked whatever matched any secret of the stack.
+pub fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
     let type_name = state.resource_type();
-    let is_needless =
-        |text: &str| has_mask(text) && (text.starts_with("arn:") || state.lifted().secrets().is_empty());
-    let can_be_read =
-        || state.stack().is_none() && schema::lookup(type_name).is_some_and(|schema| schema.provisionable());
+    let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
 
     let mut names = Vec::new();
     for (name, value) in state.stored_attributes().and_then(Value::as_object).into_iter().flatten() {
-        if json::strings(value).any(is_needless)
+        if json::strings(value).any(has_mask)
             && !schema::minted_secrets(type_name).contains(&name.as_str())
             && can_be_read()
         {
@@ -102,18 +101,30 @@ pub fn needlessly_masked_attributes(state: &ResourceState) -> Vec<String> {
     names
 }
 
-/// Whether a value has an attribute that is [needlessly masked](needlessly_masked_attributes).
-pub fn uses_needless_mask(value: &Node, record: &Record) -> bool {
-    value.secrets().iter().filter_map(|secret| secret.minted.as_ref()).any(|source| {
-        let mut sources = record.resources().filter(|(_, state)| state.identifier() == source.identifier);
-        sources.any(|(_, state)| !needlessly_masked_attributes(state).is_empty())
-    })
+/// Gives a resource state those of its masked attributes back that cannot have a secret. This needs no plaintexts, so a plan can do it.
+pub fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
+    let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
+    let without_place = |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);
+
+    let mut attributes = state.attributes();
+    for name in readable_masked_attributes(state) {
+        let (Some(masked), Some(value)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
+        let is_visible = |text: &str| {
+            is_arn(text)
+                || state.physical_id().contains(text)
+                || json::strings(masked).any(|known| without_place(known) == without_place(text))
+        };
+        if !has_secrets || !value.is_number() && json::strings(value).all(is_visible) {
+            masked.clone_from(value);
+        }
+    }
+    state.set_attributes(attributes);
 }
 
-/// Returns the attributes of a custom resource, if the record tells what some of their masks stand for. An earlier scrub has masked
+/// Returns the attributes of a resource that cannot be read, if the record tells what some of their masks stand for. An earlier scrub has masked
 /// what matched by chance, and has left the value or a reference in the properties and outputs that use it.
 pub fn attributes_from_users(logical_id: &str, record: &Record) -> Option<Node> {
-    let state = record.view(logical_id).filter(|state| schema::is_custom(state.resource_type()))?;
+    let state = record.view(logical_id).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
     let attributes = state.stored_attributes()?;
     if !json::strings(attributes).any(has_mask) {
         return None;

@@ -14,7 +14,7 @@ mod echoes;
 pub mod identity;
 pub mod live;
 pub mod losses;
-pub(crate) mod masked;
+pub mod masked;
 mod nested;
 mod order;
 pub mod ownership;

@@ -8,6 +8,7 @@ use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes};
 use crate::state::ResourceState;
+use crate::value::MASK;
 
 /// Returns the types and identifiers by which Cloud Control knows the resources of a resource state. If a resource was
 /// not created through Cloud Control, its state has the physical id of CloudFormation or of the command line tool,
@@ -104,8 +105,18 @@ fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
     (model.get(attribute).is_none() && !id.starts_with("arn:")).then_some(arn)
 }
 
-/// Returns an identifier with the region and the account, if it has `*` in their places.
+/// Returns an identifier with the region and the account, if it has `*` or masks in their places.
 pub fn located(identifier: &str, account: &Account, region: &Region) -> String {
     let here = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
-    identifier.replacen(UNLOCATED_APPSYNC, &here, 1)
+    let identifier = identifier.replacen(UNLOCATED_APPSYNC, &here, 1);
+    if !identifier.starts_with("arn:") {
+        return identifier;
+    }
+
+    let parts = identifier.split(':').enumerate().map(|part| match part {
+        (3, MASK) => region.as_str(),
+        (4, MASK) => account.as_str(),
+        (_, other) => other,
+    });
+    parts.collect::<Vec<_>>().join(":")
 }

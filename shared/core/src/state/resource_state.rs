@@ -13,6 +13,8 @@ use crate::json;
 use crate::resource_types::facts;
 use crate::schema;
 use crate::schema::{changed, does_harm_again};
+use crate::secrets::pattern::Pattern;
+use crate::value::MASK;
 
 /// The entry of a record for one resource.
 #[serde_with::apply(
@@ -271,11 +273,23 @@ impl ResourceState {
         }
     }
 
-    /// Returns properties and attributes as one object. Attributes take precedence.
+    /// Returns properties and attributes as one object. Attributes take precedence, unless they are masked.
     pub fn model(&self) -> Value {
         let mut model = self.properties().clone();
         if let (Some(map), Some(Value::Object(attributes))) = (model.as_object_mut(), &self.attributes) {
-            map.extend(attributes.clone());
+            for (name, value) in attributes {
+                // Earlier versions of cdkd have masked even identifiers, by which AWS would find nothing.
+                let value = match value.as_str().filter(|text| text.contains(MASK)) {
+                    None => value.clone(),
+                    Some(_) if map.contains_key(name) => continue,
+                    Some(text) if text != MASK && Pattern::new(text).matches(self.physical_id()) => {
+                        self.physical_id().into()
+                    }
+                    Some(text) if text.starts_with("arn:") => value.clone(),
+                    Some(_) => continue,
+                };
+                map.insert(name.clone(), value);
+            }
         }
         model
     }

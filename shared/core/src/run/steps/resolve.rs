@@ -296,6 +296,8 @@ pub struct UnplannedStack {
     pub begun_at: i64,
     /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
     pub open_calls: BTreeSet<String>,
+    /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
+    pub has_healed_attributes: bool,
 }
 
 impl UnplannedStack {
@@ -330,6 +332,7 @@ impl UnplannedStack {
             retire: BTreeMap::new(),
             begun_at: 0,
             open_calls: BTreeSet::new(),
+            has_healed_attributes: false,
         }
     }
 
@@ -545,6 +548,7 @@ impl UnplannedStack {
             && Expansion::any_is_outdated(&tree);
         plan.publishes = !plan.moved.is_empty()
             || has_outdated_macros
+            || self.has_healed_attributes
             || plan.retired != self.record.retired()
             || parts.iter().any(|(path, part)| match self.own(path) {
                 Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),
