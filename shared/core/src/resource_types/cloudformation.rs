@@ -2,6 +2,9 @@
 
 use super::{ORDINARY, ServiceDelete, TypeFacts};
 
+/// The custom resource of CDK's `CfnJson`. Its attribute `Value` is the parsed property, an object that no probe could tell.
+pub const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
+
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts { name: "AWS::CDK::Metadata", is_passed_over: Some(|_| true), ..ORDINARY },
     TypeFacts { name: "AWS::CloudFormation::ResourceVersion", changes_registry: true, ..ORDINARY },

@@ -46,7 +46,7 @@ mod tests;
 mod values;
 
 pub use appsync::UNLOCATED_APPSYNC;
-pub use cloudformation::{APPLICATION, MACRO, WAIT_CONDITION, is_for_sam};
+pub use cloudformation::{APPLICATION, CFN_JSON, MACRO, WAIT_CONDITION, is_for_sam};
 pub use companions::{Companion, OnDelete, companion};
 pub use console::console_link;
 pub use containers::{ECS_SERVICE, TASK_DEFINITION};

@@ -139,6 +139,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("shared/core/src/references/proxy.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/provider/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
     // These write templates for CloudFormation.
+    ("shared/core/src/template/for_cloudformation/probes.rs", "AWS::SecretsManager::Secret"),
     ("shared/core/src/template/macros/mod.rs", "Custom::Application"),
     ("shared/client/src/command/verify/literals.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/client/src/command/verify/literals.rs", "AWS::SQS::Queue"),

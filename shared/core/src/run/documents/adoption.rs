@@ -14,9 +14,6 @@ use crate::secrets::chance::{KnownTexts, is_arn, is_id_of_ec2};
 use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
 
-/// The custom resource of CDK's `CfnJson`. Its attribute `Value` is the parsed property, an object that no probe could tell.
-pub const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
-
 /// The document `survey.json`, which `resolve` writes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Survey {

@@ -13,9 +13,8 @@ use crate::plan::identity::described;
 use crate::plan::{Recorded, Step, no_identifier};
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
-use crate::run::documents::adoption::{
-    CFN_JSON, Readings, Survey, UsedAttribute, Visibility, warning_of_missing,
-};
+use crate::resource_types::CFN_JSON;
+use crate::run::documents::adoption::{Readings, Survey, UsedAttribute, Visibility, warning_of_missing};
 use crate::run::plan::Deployment;
 use crate::schema::{self, PropertyPath};
 use crate::state::tree::parts;
