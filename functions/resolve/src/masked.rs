@@ -2,11 +2,10 @@
 
 use cdkd_aws::Invocation;
 use cdkd_core::name::Region;
-use cdkd_core::plan::masked::{attributes_from_users, readable_masked_attributes, unmask_attributes};
+use cdkd_core::plan::masked::{readable_masked_attributes, unmask_attributes};
 use cdkd_core::provider::{identifiers, located};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, Result};
-use serde_json::Value;
 
 use crate::each;
 
@@ -22,10 +21,9 @@ pub(crate) async fn heal_attributes(
         each(&readable, |(_, state)| with_attributes_from_aws(invocation, region, state)).await,
     )?;
     let from_aws = readable.iter().map(|(id, _)| *id).zip(read);
-    let from_users = record.ids().map(|id| (id, with_attributes_from_users(id, record)));
 
     let mut healed = Vec::new();
-    for (id, state) in from_aws.chain(from_users) {
+    for (id, state) in from_aws {
         if let Some(state) = state.filter(|state| record.view(id) != Some(state)) {
             healed.push((id.to_owned(), state));
         }
@@ -36,15 +34,6 @@ pub(crate) async fn heal_attributes(
         record.put_resource(&id, state);
     }
     Ok(has_changed)
-}
-
-fn with_attributes_from_users(id: &str, record: &Record) -> Option<ResourceState> {
-    let restored = attributes_from_users(id, record).filter(|restored| restored.secrets().is_empty())?;
-    let Value::Object(attributes) = restored.into_preview() else { return None };
-
-    let mut state = record.resource(id)?;
-    state.set_attributes(attributes);
-    Some(state)
 }
 
 async fn with_attributes_from_aws(

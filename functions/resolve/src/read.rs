@@ -83,6 +83,7 @@ pub(crate) async fn stack(
     let mut stack = UnplannedStack::new(bound, found, deployed, account, &run.execution);
     stack.has_healed_attributes =
         Box::pin(masked::heal_attributes(invocation, &key.region, &mut stack.record)).await?;
+    stack.restore_responses();
     stack.begun_at = begun_at;
     if run.dry_run {
         stack.open_calls = journal.open.into_iter().map(|open| open.intent.logical_id).collect();

@@ -8,9 +8,8 @@ use super::apply::Deploy;
 use super::engine::{Engine, all_recorded, put};
 use super::target::Target;
 use crate::error::{Code, Error, Result};
-use crate::plan::masked::{
-    assume_same, attributes_from_users, name_values, readable_masked_attributes, undecided_pointers,
-};
+use crate::plan::masked::{assume_same, name_values, readable_masked_attributes, undecided_pointers};
+use crate::plan::masked_responses::RestoredResponse;
 use crate::plan::snapshots::{self, Capture};
 use crate::plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::provider::{Address, Subject, choose};
@@ -101,19 +100,20 @@ impl Deploy<'_> {
 
 impl Engine<'_> {
     /// Heals the attributes that earlier versions of cdkd have masked by chance, before any step uses one.
-    pub(super) async fn heal_attributes(&self) -> Result<()> {
+    pub(super) async fn heal_attributes(&self, plan: &Plan) -> Result<()> {
         let ids: Vec<String> = self.record().ids().map(str::to_owned).collect();
         for id in ids {
             self.read_masked_attributes(&id).await?;
-            self.restore_masked_attributes(&id).await?;
+        }
+        for (id, response) in &plan.restored_responses {
+            self.restore_response(id, response).await?;
         }
         Ok(())
     }
 
-    async fn restore_masked_attributes(&self, logical_id: &str) -> Result<()> {
-        let restored = attributes_from_users(logical_id, &self.record());
-        let Some(restored) = restored else { return Ok(()) };
+    async fn restore_response(&self, logical_id: &str, response: &RestoredResponse) -> Result<()> {
         let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+        let Some(restored) = response.attributes_of(&state) else { return Ok(()) };
 
         if let Some(attributes) = self.host.conceal_attributes(&state, &restored).await? {
             state.set_own_attributes(attributes);
@@ -227,7 +227,7 @@ fn refuse_loss(
         target.type_name()
     );
     let hint = format!(
-        "if the value should stay, let the app and the secret have the one that was deployed; if the resource may be replaced, add `--recreate {id}`"
+        "if the value should stay, let the app and the secret have the one that was deployed, or make the handler that returns it run again; if the resource may be replaced, add `--recreate {id}`"
     );
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
 }

@@ -186,7 +186,7 @@ impl Engine<'_> {
         if self.wait_for_imports(&plan.imports).await? == End::Later {
             return Ok(End::Later);
         }
-        Box::pin(self.heal_attributes()).await?;
+        Box::pin(self.heal_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
         let offers = Offers::begin(&deploy).await?;
         let steps =

@@ -2,8 +2,6 @@
 //!
 //! A plan reads no secrets. It shows such a value as an update, and the apply compares the live forms before it calls anything.
 
-use std::collections::BTreeSet;
-
 use serde_json::Value;
 
 use crate::json;
@@ -12,10 +10,9 @@ use crate::provider::{Subject, choose};
 use crate::schema;
 use crate::secrets::attribute_store;
 use crate::secrets::chance::is_arn;
-use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
-use crate::state::{Record, ResourceState};
-use crate::value::{MASK, Node};
+use crate::state::ResourceState;
+use crate::value::MASK;
 
 /// Returns the JSON pointers of the texts whose stored forms differ, although they may stand for the same value.
 pub fn undecided_pointers(before: &Value, desired: &Value) -> Vec<String> {
@@ -80,7 +77,7 @@ pub fn name_values(pointers: &[String]) -> String {
 }
 
 /// Whether a text has a mask of cdkd. Where AWS hides a value itself, it writes more asterisks.
-fn has_mask(text: &str) -> bool {
+pub(super) fn has_mask(text: &str) -> bool {
     text.contains(MASK) && !text.contains("****")
 }
 
@@ -119,46 +116,6 @@ pub fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Acc
         }
     }
     state.set_attributes(attributes);
-}
-
-/// Returns the attributes of a resource that cannot be read, if the record tells what some of their masks stand for. An earlier scrub has masked
-/// what matched by chance, and has left the value or a reference in the properties and outputs that use it.
-pub fn attributes_from_users(logical_id: &str, record: &Record) -> Option<Node> {
-    let state = record.view(logical_id).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
-    let attributes = state.stored_attributes()?;
-    if !json::strings(attributes).any(has_mask) {
-        return None;
-    }
-
-    let users = record.resources().filter(|(_, user)| user.dependency_ids().any(|id| id == logical_id));
-    let uses: Value =
-        users.map(|(_, user)| user.properties().clone()).chain([record.outputs().into()]).collect();
-    let restored = restore_masks(attributes, &uses);
-    (restored.preview() != *attributes).then_some(restored)
-}
-
-fn restore_masks(attribute: &Value, uses: &Value) -> Node {
-    match attribute {
-        Value::Array(items) => Node::List(items.iter().map(|item| restore_masks(item, uses)).collect()),
-        Value::Object(members) => Node::Map(
-            members.iter().map(|(key, member)| (key.clone(), restore_masks(member, uses))).collect(),
-        ),
-        Value::String(text) if has_mask(text) && Pattern::new(text).has_text() => {
-            let pattern = Pattern::new(text);
-            let found =
-                json::strings(uses).flat_map(|used| pattern.find_in(used)).filter(|found| !has_mask(found));
-            let (plain, rewritten): (BTreeSet<&str>, BTreeSet<&str>) =
-                found.partition(|found| Pattern::new(found).gaps() == 0);
-
-            // A reference may have been rotated since, so a plain text is better. Two candidates tell nothing.
-            let candidates = Vec::from_iter(if plain.is_empty() { rewritten } else { plain });
-            match candidates[..] {
-                [only] => Node::Text(stored_pieces(only)),
-                _ => Node::literal(attribute),
-            }
-        }
-        other => Node::literal(other),
-    }
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ pub mod identity;
 pub mod live;
 pub mod losses;
 pub mod masked;
+pub mod masked_responses;
 mod nested;
 mod order;
 pub mod ownership;
@@ -241,6 +242,7 @@ pub struct Plan {
     pub untraced: Vec<UntracedValue>,
     /// Where the values on record seem to come from, if the record does not say.
     pub inferred: Provenances,
+    pub restored_responses: masked_responses::RestoredResponses,
     /// The ids of the resources that were moved here, by this run or by one that has not succeeded.
     pub moved: Vec<String>,
     /// What happens to the proxy stack, if the stack has one or gets one.
@@ -279,6 +281,7 @@ impl Plan {
             replaced: Vec::new(),
             untraced: Vec::new(),
             inferred: Provenances::new(),
+            restored_responses: BTreeMap::new(),
             moved: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),

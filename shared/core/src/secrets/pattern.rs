@@ -39,10 +39,10 @@ impl Pattern {
         text.strip_suffix(self.suffix()).is_some_and(|rest| self.start_of_last_gap(rest).is_some())
     }
 
-    /// Returns the shortest parts of a text that match. If the pattern begins or ends with a gap, only the whole text counts.
+    /// Returns the shortest parts of a text that match. If the pattern begins or ends with a gap, nothing tells where such a part ends.
     pub fn find_in<'t>(&self, text: &'t str) -> Vec<&'t str> {
         if self.prefix().is_empty() || self.suffix().is_empty() {
-            return if self.matches(text) { vec![text] } else { Vec::new() };
+            return Vec::new();
         }
 
         let found = text.match_indices(self.prefix()).filter_map(|(start, _)| {

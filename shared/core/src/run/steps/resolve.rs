@@ -12,6 +12,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
+use crate::plan::masked_responses::RestoredResponses;
 use crate::plan::undone_creates::UndoneCreates;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
@@ -63,6 +64,8 @@ pub struct PlanDocument {
     pub untraced: Vec<UntracedValue>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inferred: Provenances,
+    #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
+    pub restored_responses: RestoredResponses,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moved: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -124,6 +127,7 @@ impl PlanDocument {
             replaced: plan.replaced,
             untraced: plan.untraced,
             inferred: plan.inferred,
+            restored_responses: plan.restored_responses,
             undone_creates: plan.undone_creates,
             moved: plan.moved,
             proxy: plan.proxy,
@@ -165,6 +169,7 @@ impl PlanDocument {
             replaced: self.replaced,
             untraced: self.untraced,
             inferred: self.inferred,
+            restored_responses: self.restored_responses,
             undone_creates: self.undone_creates,
             moved: self.moved,
             proxy: self.proxy,
@@ -298,6 +303,7 @@ pub struct UnplannedStack {
     pub open_calls: BTreeSet<String>,
     /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
     pub has_healed_attributes: bool,
+    pub(crate) restored_responses: RestoredResponses,
 }
 
 impl UnplannedStack {
@@ -333,6 +339,7 @@ impl UnplannedStack {
             begun_at: 0,
             open_calls: BTreeSet::new(),
             has_healed_attributes: false,
+            restored_responses: RestoredResponses::new(),
         }
     }
 
@@ -495,6 +502,7 @@ impl UnplannedStack {
             ));
         }
         plan.imports = imported.clone();
+        plan.restored_responses.clone_from(&self.restored_responses);
         plan.kept.clone_from(&self.deployed.same);
         self.check_retired_imports(imported)?;
         plan.inferred = self.inferred_origins();

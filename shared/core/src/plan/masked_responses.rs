@@ -1,0 +1,191 @@
+//! Restores the attributes of handlers that an earlier scrub has masked by chance. Nobody can ask a handler again, but the
+//! properties and outputs that use an attribute still have its value, or a reference in the place of a part.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::masked::has_mask;
+use crate::json;
+use crate::provider::{Subject, choose};
+use crate::run::steps::resolve::UnplannedStack;
+use crate::secrets::attribute_store::named_in;
+use crate::secrets::dynamic_reference::stored_pieces;
+use crate::secrets::pattern::Pattern;
+use crate::state::tree::parts;
+use crate::state::{Record, ResourceState};
+use crate::template::Template;
+use crate::value::Node;
+
+/// The restored responses of a stack, by the ids of their resources.
+pub type RestoredResponses = BTreeMap<String, RestoredResponse>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredResponse {
+    /// The client token of the call that the attributes come from.
+    answered: Option<String>,
+    /// The attributes, as [`Node::to_document`] writes them.
+    attributes: Value,
+}
+
+impl RestoredResponse {
+    /// Returns the attributes, unless the handler has given another response since.
+    pub fn attributes_of(&self, state: &ResourceState) -> Option<Node> {
+        Node::from_document(&self.attributes)
+            .ok()
+            .filter(|_| state.own().answered.get() == self.answered.as_ref())
+    }
+}
+
+impl UnplannedStack {
+    /// Finds out what the masks in responses stand for. Those without a secret go into `record`, and the apply does the rest.
+    pub fn restore_responses(&mut self) {
+        let ids: Vec<String> = self.record.ids().map(str::to_owned).collect();
+
+        for id in ids {
+            let template = self.deployed.templates.get(parts(&id).0);
+            let Some(restored) = restored_attributes(&id, &self.record, template) else { continue };
+            let Some(mut state) = self.record.resource(&id) else { continue };
+
+            let response = RestoredResponse {
+                answered: state.own().answered.get().cloned(),
+                attributes: restored.to_document(),
+            };
+            if restored.secrets().is_empty()
+                && let Value::Object(attributes) = restored.into_preview()
+            {
+                state.set_attributes(attributes);
+                self.record.put_resource(&id, state);
+                self.has_healed_attributes = true;
+            }
+            self.restored_responses.insert(id, response);
+        }
+    }
+}
+
+/// A value on record, with the expression of the deployed template from which it was computed.
+struct Use<'u> {
+    expression: &'u Value,
+    recorded: &'u Value,
+}
+
+fn restored_attributes(id: &str, record: &Record, template: Option<&Template>) -> Option<Node> {
+    let state = record.view(id).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
+    let attributes =
+        state.stored_attributes().filter(|attributes| json::strings(attributes).any(has_mask))?;
+    let (path, logical_id) = parts(id);
+
+    let mut uses = Vec::new();
+    for (user, state) in record.resources().filter(|(_, user)| user.dependency_ids().any(|need| need == id)) {
+        let resource = template.and_then(|template| template.resources.get(parts(user).1));
+        uses.push(Use {
+            expression: resource.map_or(&Value::Null, |resource| &resource.properties),
+            recorded: state.properties(),
+        });
+    }
+    let outputs = record.outputs();
+    for (name, recorded) in &outputs {
+        let output =
+            template.filter(|_| path.is_empty()).and_then(|template| template.outputs.get(name.as_str()));
+        uses.push(Use { expression: output.map_or(&Value::Null, |output| &output.value), recorded });
+    }
+
+    let restore = |(name, value): (&String, &Value)| {
+        (name.clone(), restore_masks(value, Some(&json!({ "Fn::GetAtt": [logical_id, name] })), &uses))
+    };
+    let restored = Node::Map(attributes.as_object()?.iter().map(restore).collect());
+    (restored.preview() != *attributes).then_some(restored)
+}
+
+/// `reference` is the expression that returns the value. A part of a list or of an object has none.
+fn restore_masks(value: &Value, reference: Option<&Value>, uses: &[Use<'_>]) -> Node {
+    match value {
+        Value::Array(items) => Node::List(items.iter().map(|item| restore_masks(item, None, uses)).collect()),
+        Value::Object(members) => Node::Map(
+            members.iter().map(|(key, member)| (key.clone(), restore_masks(member, None, uses))).collect(),
+        ),
+        Value::String(text) if has_mask(text) => original(&Pattern::new(text), reference, uses)
+            .map_or_else(|| Node::literal(value), |text| Node::Text(stored_pieces(text))),
+        other => Node::literal(other),
+    }
+}
+
+fn original<'u>(pattern: &Pattern, reference: Option<&Value>, uses: &[Use<'u>]) -> Option<&'u str> {
+    let mut found: Vec<&str> = uses.iter().flat_map(|used| used.values_of(reference)).collect();
+    if found.is_empty() {
+        found = uses
+            .iter()
+            .flat_map(|used| json::strings(used.recorded))
+            .flat_map(|text| pattern.find_in(text))
+            .collect();
+    }
+    found.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
+
+    // A reference may have been rotated since, so a plain text is better. But a mask alone is also what `NoEcho` leaves, and then a
+    // plain text comes from an earlier response.
+    let (plain, rewritten): (BTreeSet<&str>, BTreeSet<&str>) =
+        found.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
+    let candidates = if plain.is_empty() || !pattern.has_text() { rewritten } else { plain };
+    candidates.first().copied().filter(|_| candidates.len() == 1)
+}
+
+impl<'u> Use<'u> {
+    /// Returns what an expression has stood for, wherever it is alone or between literal texts.
+    fn values_of(&self, reference: Option<&Value>) -> Vec<&'u str> {
+        let inner = |(expression, recorded)| Use { expression, recorded }.values_of(reference);
+
+        match (self.expression, self.recorded) {
+            (expression, Value::String(text)) if Some(expression) == reference => vec![text],
+            (expression, Value::String(text)) => {
+                Vec::from_iter(joined_part(&expression["Fn::Join"], reference, text))
+            }
+            (Value::Array(expressions), Value::Array(items)) if expressions.len() == items.len() => {
+                expressions.iter().zip(items).flat_map(inner).collect()
+            }
+            (Value::Object(members), recorded) => {
+                members.iter().map(|(key, member)| (member, &recorded[key])).flat_map(inner).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Returns the part of a text that an expression has contributed to an `Fn::Join`, if all other parts are literal.
+fn joined_part<'t>(arguments: &Value, reference: Option<&Value>, mut text: &'t str) -> Option<&'t str> {
+    let delimiter = arguments[0].as_str()?;
+    let items = arguments[1].as_array()?;
+    let (before, rest) = items.split_at(items.iter().position(|item| Some(item) == reference)?);
+
+    for item in before {
+        text = text.strip_prefix(item.as_str()?)?.strip_prefix(delimiter)?;
+    }
+    for item in rest.iter().skip(1).rev() {
+        text = text.strip_suffix(item.as_str()?)?.strip_suffix(delimiter)?;
+    }
+    Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mask_at_an_end_is_restored_only_by_the_deployed_expression() {
+        let reference = json!({ "Fn::GetAtt": ["Names", "Host"] });
+        let between = |first: Value| json!({ "Fn::Join": ["", [first, reference, "/v1"]] });
+        let secret = "{{resolve:secretsmanager:settings}}";
+
+        for (masked, expression, recorded, expected) in [
+            ("***.org", between(json!("https://")), "https://shop.org/v1", Some("shop.org")),
+            ("***/v1", between(json!({ "Ref": "Scheme" })), "https://shop.org/v1/v1", None),
+            ("api.***.org", Value::Null, "https://api.shop.org/v1", Some("api.shop.org")),
+            ("***", reference.clone(), secret, Some(secret)),
+            ("***", reference.clone(), "an earlier response", None),
+        ] {
+            let uses =
+                [Use { expression: &json!({ "Url": expression }), recorded: &json!({ "Url": recorded }) }];
+            assert_eq!(original(&Pattern::new(masked), Some(&reference), &uses), expected, "{masked}");
+        }
+    }
+}
