@@ -175,3 +175,21 @@ fn s24_a_secret_that_a_handler_repeats_reaches_its_users_and_goes_with_its_resou
     world.destroy(name);
     assert_eq!(attribute_stores(&world), stores);
 }
+
+#[test]
+fn a_handler_gets_the_value_that_takes_the_place_of_its_reference() {
+    let world = world();
+    secrets_manager(
+        &world,
+        "CreateSecret",
+        &json!({ "Name": "masked/team", "SecretString": r#"{"team":"blue-team"}"# }),
+    );
+    let handler = Handler::new(&world, "gets-the-value", |event| Some(success(event, "one", &json!({}))));
+
+    for team in ["{{resolve:secretsmanager:masked/team:SecretString:team}}", "blue-team"] {
+        let hook =
+            json!({ "Type": "Custom::Hook", "Properties": { "ServiceToken": handler.token, "Team": team } });
+        world.deploy(Stack::with("GetsTheValue", &json!({ "Hook": hook })));
+        assert_eq!(handler.seen().pop().unwrap()["ResourceProperties"]["Team"], team);
+    }
+}

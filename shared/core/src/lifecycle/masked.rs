@@ -50,7 +50,19 @@ impl Deploy<'_> {
         let mut unknown = Vec::new();
         for (value, comparison) in values.into_iter().zip(comparisons) {
             match comparison {
-                Comparison::Same => same.push(value.pointer),
+                // A handler has got the reference as a text, and another resource an earlier value of the secret.
+                Comparison::SameToday
+                    if value.drops_reference() && !state.own().references_are_sent.is_absent() =>
+                {
+                    unknown.push(value.pointer);
+                }
+                Comparison::SameToday if value.drops_reference() => {
+                    engine
+                        .log
+                        .warn(target.logical_id, warning_of_assumption(target.logical_id, &value.pointer));
+                    same.push(value.pointer);
+                }
+                Comparison::Same | Comparison::SameToday => same.push(value.pointer),
                 Comparison::Different => different.push(value.pointer),
                 Comparison::Unknown => unknown.push(value.pointer),
             }
@@ -170,6 +182,14 @@ impl Engine<'_> {
         }
         plan
     }
+}
+
+fn warning_of_assumption(logical_id: &str, pointer: &str) -> String {
+    format!(
+        "{} of `{logical_id}` counts as unchanged, because an earlier scrub may have put the reference on record in the place of this \
+         value; if you have replaced that reference yourself, change the resource once more",
+        name_values(&[pointer.to_owned()])
+    )
 }
 
 fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<UndecidedValue> {

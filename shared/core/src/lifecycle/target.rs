@@ -6,10 +6,12 @@ use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
+use crate::json;
 use crate::plan::{self, PropertyChange, RequiredChange};
 use crate::protocol::call::Request;
 use crate::provider::{ProviderKind, Subject, choose, schema_of};
 use crate::schema::{self, TypeSchema};
+use crate::secrets::dynamic_reference::HEAD;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
 use crate::state::{Change, ProvisionedBy, ResourceState};
@@ -141,6 +143,10 @@ impl<'a> Target<'a> {
         let mut state = self.noted(before);
         state.clear_deviations();
         state.set_marked(&self.body, &self.placeholders);
+        if self.restores.is_none() {
+            let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
+            state.change_own(|own| own.references_are_sent.set(has_references.then_some(true)));
+        }
         if state.provisioned_by().is_none() {
             // This says in which form the physical id is on record, so it does not change with later calls. A resource
             // state that exists without it is one of the command line tool, from before version 7.

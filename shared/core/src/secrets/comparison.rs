@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::attribute_store::is_kept;
 use super::pattern::Pattern;
 use super::redactor::is_name_key;
 use crate::json;
@@ -19,11 +20,19 @@ pub struct UndecidedValue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     Same,
+    /// Both have the same value today, and AWS does not tell what it has got.
+    SameToday,
     Different,
     Unknown,
 }
 
 impl UndecidedValue {
+    /// Whether the text on record refers to a secret of the user, and the desired one no longer does.
+    pub fn drops_reference(&self) -> bool {
+        let mut own = self.recorded.secrets().filter(|secret| secret.minted.is_none() && !is_kept(secret));
+        own.any(|secret| self.desired.secrets().all(|other| other.token != secret.token))
+    }
+
     /// Compares live forms. `recorded` is missing if its secrets cannot be read, and `in_aws` is what [`Self::find_in`] has returned.
     ///
     /// A secret may have been rotated since the deploy, so AWS knows better than a reference what the resource has.
@@ -55,7 +64,7 @@ impl UndecidedValue {
         }
 
         match (is_equal, aws_has(&|text| pattern.matches(text))) {
-            (true, false) => Comparison::Same,
+            (true, false) => Comparison::SameToday,
             (false, true) => Comparison::Different,
             _ => Comparison::Unknown,
         }
@@ -97,7 +106,7 @@ fn has_other_name(item: &Value, own: &Value) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::Comparison::{Different, Same, Unknown};
+    use super::Comparison::{Different, Same, SameToday, Unknown};
     use super::*;
     use crate::secrets::dynamic_reference::stored_pieces;
 
@@ -115,7 +124,7 @@ mod tests {
         let table = [
             (Some("db_a"), Some("db_a"), Same),
             (Some("db_a"), Some("DB_A"), Same),
-            (Some("db_a"), None, Same),
+            (Some("db_a"), None, SameToday),
             (Some("db_rotated"), Some("db_a"), Same),
             (None, Some("db_a"), Same),
             (Some("db_b"), Some("db_b"), Different),

@@ -47,6 +47,8 @@ pub(crate) struct OwnMetadata {
     pub answered: Field<String>,
     /// The secret in Secrets Manager to which attributes refer. It is deleted with the resource.
     pub attribute_store: Field<String>,
+    /// The references in the properties come from the template. Without this, an earlier scrub may have written them.
+    pub references_are_sent: Field<bool>,
     /// The JSON pointers of properties that have got another stored form for the same value. An undo leaves them as they are.
     pub respelled: List<String>,
     /// The nonce of the run that has done that.
