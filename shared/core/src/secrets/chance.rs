@@ -92,9 +92,28 @@ pub(super) fn is_credential(key: &str, value: &str) -> bool {
     let mut key = key.to_ascii_lowercase();
     key.retain(|letter| letter.is_ascii_alphabetic());
 
+    let ends_with = |endings: &[&str]| endings.iter().any(|ending| key.ends_with(ending));
+
     key == "pw"
-        || ENDINGS.iter().any(|ending| key.ends_with(ending))
+        || ends_with(&ENDINGS)
+        || ends_with(&["hmac", "key", "pepper", "salt", "seed", "signature"]) && is_key_material(value)
         || value.split(['-', '_', '/', ':', '.', ' ']).any(looks_generated)
+}
+
+/// Whether a value is a long run of hex digits or the like, and neither the key of an object nor an ARN.
+fn is_key_material(value: &str) -> bool {
+    value.len() >= 16
+        && value.contains(|letter: char| letter.is_ascii_digit())
+        && !value.contains(['.', ':', '/'])
+}
+
+/// Whether a whole secret only says where something is.
+pub(super) fn is_address(value: &str) -> bool {
+    const DOMAINS: [&str; 7] = [".com", ".dev", ".internal", ".io", ".local", ".net", ".org"];
+
+    let host = value.trim_start_matches("https://").trim_end_matches('/');
+    let is_host = host.chars().all(|letter| letter.is_ascii_lowercase() || ".-".contains(letter));
+    is_arn(value) || is_host && DOMAINS.iter().any(|domain| host.ends_with(domain))
 }
 
 /// Whether a long word changes between small letters and other signs more often than a name does.
@@ -114,13 +133,17 @@ mod tests {
 
     #[test]
     fn a_field_is_a_credential_by_its_key_or_its_look() {
-        for (key, value) in
-            [("DB_PASSWORD", "hunter2"), ("private_key", "x"), ("stripe", "live_51HqLyjWDarjtT1zdp7dc")]
-        {
+        for (key, value) in [
+            ("DB_PASSWORD", "hunter2"),
+            ("private_key", "x"),
+            ("signingKey", "9f86d081884c7d659a2feaa0c55ad015"),
+            ("stripe", "live_51HqLyjWDarjtT1zdp7dc"),
+        ] {
             assert!(is_credential(key, value), "{key}");
         }
         let settings = [
             ("user", "db_admin"),
+            ("objectKey", "releases/2024/site.zip"),
             ("pool", "us-east-1_aBcDeFgHi"),
             ("bucket", "shop-files8e6940b8-1a2b3c4d5e6f"),
             ("role", "Shop-HandlerServiceRoleFCDC14AE-1X2Y3Z"),

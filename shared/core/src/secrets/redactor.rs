@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
 use super::attribute_store::is_kept;
-use super::chance::{KnownTexts, is_arn, is_common, is_credential, is_inside_word};
+use super::chance::{KnownTexts, is_address, is_arn, is_common, is_credential, is_inside_word};
 use super::dynamic_reference::{TAIL, find_all};
 use super::forms::{Forms, Haystack};
 use super::reference::{Reference, parse};
@@ -69,9 +69,10 @@ struct Known {
 }
 
 impl Known {
-    /// Whether the value is a whole secret, or a field that is surely no setting.
+    /// Whether the value is a whole secret other than an address, or a field that is surely no setting.
     fn is_credential(&self) -> bool {
-        key_of(&self.secret).is_none_or(|key| is_credential(key, self.forms.plain()))
+        let plain = self.forms.plain();
+        key_of(&self.secret).map_or_else(|| !is_address(plain), |key| is_credential(key, plain))
     }
 
     fn is_credential_at(&self, text: &str, range: &Range<usize>) -> bool {
