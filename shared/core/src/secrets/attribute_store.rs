@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 use zeroize::Zeroize;
 
+use super::chance::is_common;
 use super::dynamic_reference::{HEAD, TAIL, find_all, pieces_with};
 use super::redactor::Redactor;
 use super::reference::{Reference, parse};
@@ -18,8 +19,10 @@ pub const PREFIX: &str = "cdkd-attributes/";
 /// The bytes that a secret can have (AWS Secrets Manager User Guide, "AWS Secrets Manager quotas").
 const CAPACITY: usize = 65_536;
 
-/// The label of a field that has a part of an adopted attribute. It is followed by the delimiters that the part cannot contain.
+/// The label of a field that has a part of an attribute. It is followed by the delimiters that the part cannot contain.
 const PART: &str = "part";
+/// Where templates usually split a setting.
+const DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
 /// The type of a [`GeneratedSecret`] that is another text in Base64.
 const BASE64: &str = "Fn::Base64";
 
@@ -53,7 +56,7 @@ pub fn pieces(attribute: &str) -> Text {
     pieces_with(attribute, |token| is_kept(&token.secret()).then(|| Piece::Secret(token.secret())))
 }
 
-/// Whether a secret is an adopted attribute that `Fn::Split` would have to look into.
+/// Whether a secret is a part of an attribute that `Fn::Split` would have to look into.
 pub fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
     let Some((_, key)) = location(&secret.token) else { return false };
     let mut label = key.split('-').skip(1);
@@ -148,6 +151,15 @@ impl AttributeStore {
         self.keep(text, &label.join("-"))
     }
 
+    /// Conceals a field that may be a setting so that templates can still split it. A mere word, such as a stage, stays, because
+    /// it may become part of a name.
+    fn conceal_setting(&mut self, text: &str) -> String {
+        if is_common(text) && text.chars().all(char::is_alphabetic) {
+            return text.to_owned();
+        }
+        self.conceal_parts(text, &DELIMITERS.map(str::to_owned).into(), &|_| false)
+    }
+
     /// Returns the data of a response with references in the place of the secrets that it repeats.
     pub fn conceal_secrets(&mut self, data: &Value, redactor: &Redactor) -> Value {
         match data {
@@ -162,7 +174,12 @@ impl AttributeStore {
             Value::String(text) => {
                 let mut concealed = text.clone();
                 for found in redactor.find(text).into_iter().rev() {
-                    let reference = self.keep(text.get(found.range.clone()).unwrap_or_default(), "secret");
+                    let part = text.get(found.range.clone()).unwrap_or_default();
+                    let reference = if found.is_credential {
+                        self.keep(part, "secret")
+                    } else {
+                        self.conceal_setting(part)
+                    };
                     concealed.replace_range(found.range, &reference);
                 }
                 concealed.into()

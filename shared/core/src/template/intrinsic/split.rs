@@ -39,10 +39,9 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         return Err(FUNCTION.error(&format!("splits a string, not {}", kind(&node)), at));
     };
     if text.secrets().any(|secret| may_have_delimiter(secret, delimiter)) {
-        let error =
-            FUNCTION.error("cannot split an attribute that an adoption has kept in Secrets Manager", at);
+        let error = FUNCTION.error("cannot split an attribute that is kept in Secrets Manager", at);
         return Err(error.hint(
-            "first deploy a change that makes its handler run, such as a new property of the custom resource",
+            "after an adoption, first deploy a change that makes its handler run; if it repeats a secret, let the handler return the parts",
         ));
     }
     Ok(Node::List(text.split(delimiter).into_iter().map(Node::Text).collect()))
