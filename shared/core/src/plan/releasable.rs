@@ -11,8 +11,10 @@ use crate::references::extract::digest;
 use crate::references::holds;
 use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
+use crate::secrets::attribute_store;
 use crate::state::tree::{id, key_of};
 use crate::state::{Deploy, Provenance, Record, Remnant};
+use crate::{json, schema};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
 ///
@@ -42,6 +44,14 @@ pub fn check_releasable(
                 return refuse(
                     format!("the move of `{moving}` is not finished"),
                     "finish the move, or undo it: deploy the app first",
+                );
+            }
+            if let Some((logical_id, property)) = fixed_by_kept_attribute(record) {
+                return refuse(
+                    format!(
+                        "{property} of `{logical_id}` has an attribute that cdkd keeps in Secrets Manager, and could replace the resource there"
+                    ),
+                    "write the value that the resource has into the app, and deploy that first",
                 );
             }
             let is_left_over = |logical_id: &str| left_over.contains(&id(path, logical_id));
@@ -82,6 +92,20 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
     let message =
         format!("{key} cannot go back to CloudFormation, because it has an earlier value of `{name}`");
     Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first"))
+}
+
+/// Returns a create-only property that CloudFormation would import as a reference to an attribute store, and then take for changed.
+fn fixed_by_kept_attribute(record: &Record) -> Option<(&str, String)> {
+    let is_kept = |value: &Value| json::strings(value).any(|text| attribute_store::named_in(text).is_some());
+
+    record.resources().find_map(|(logical_id, state)| {
+        let schema = schema::lookup(state.resource_type())?;
+        let mut fixed = schema.create_only.iter().chain(&schema.conditional_create_only);
+        Some((
+            logical_id,
+            fixed.find(|path| path.first(state.properties()).is_some_and(is_kept))?.to_string(),
+        ))
+    })
 }
 
 /// Describes a resource or an export that only one of the record and the template has. The template is not evaluated, so what
