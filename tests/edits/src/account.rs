@@ -31,6 +31,8 @@ pub struct Account {
     aws: LocalAws,
     /// What does not belong to the app: the installation, and what was left in AWS on purpose.
     pub ignored: Ignored,
+    /// The URLs under which the services can be reached.
+    pub endpoints: Vec<String>,
 }
 
 /// The resources of an account at one moment.
@@ -42,18 +44,25 @@ pub struct Snapshot {
 
 impl Account {
     pub fn start() -> Result<Self> {
-        Self::start_with(&Options::default().fault_proxy())
+        Self::start_with_proxy(Options::default())
+    }
+
+    fn start_with_proxy(options: Options) -> Result<Self> {
+        let mut account = Self::start_with(&options.fault_proxy())?;
+        account.endpoints.push(account.aws.fault_proxy().url());
+        Ok(account)
     }
 
     /// Starts an account in which other services see a change of a role only after six seconds.
     pub fn start_with_slow_iam() -> Result<Self> {
-        let account = Self::start_with(&Options::default().fault_proxy().parameter("PermissionDelay", "7"))?;
+        let account = Self::start_with_proxy(Options::default().parameter("PermissionDelay", "7"))?;
         account.aws.change_settings(&json!({ "iam_delay": 6 }))?;
         Ok(account)
     }
 
     fn start_with(options: &Options) -> Result<Self> {
-        let mut account = Self { aws: LocalAws::start(options)?, ignored: Ignored::new() };
+        let aws = LocalAws::start(options)?;
+        let mut account = Self { endpoints: vec![aws.api().endpoint()], aws, ignored: Ignored::new() };
         account.aws.change_settings(&json!({ "s3_settling": 0 }))?;
         let settings = json!({ "app": "node app.js", "appName": APP_NAME, "watch": { "include": "commit" } });
         account.write("cdk.json", &settings.to_string())?;

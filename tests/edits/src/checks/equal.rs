@@ -12,10 +12,11 @@ use crate::account::{Account, Snapshot};
 pub type Description = BTreeMap<Id, Value>;
 
 pub fn describe(account: &Account, snapshot: &Snapshot) -> Description {
-    // The URL of a queue has the port of its emulator.
+    // The URL of a queue has the port of its emulator, or of the fault proxy.
     let replace_names = snapshot.names.replacer();
-    let endpoint = account.api().endpoint();
-    let replace = |text: &str| replace_names(text).replace(&endpoint, "");
+    let replace = |text: &str| {
+        account.endpoints.iter().fold(replace_names(text), |text, endpoint| text.replace(endpoint, ""))
+    };
     let resources = snapshot.picture.resources.iter();
     resources
         .map(|(id, description)| {
