@@ -63,6 +63,9 @@ pub struct Restoration {
     /// By id, the resources of the earlier deploy that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
     pub retained: BTreeMap<String, ResourceState>,
+    /// The names of the runs that the rollback undoes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub undone_runs: BTreeSet<String>,
     /// The identities of the resources without an origin on record that an undone run has created.
     #[serde(skip_serializing_if = "is_default")]
     pub created: BTreeSet<String>,
@@ -156,7 +159,7 @@ impl Restoration {
             return !holds_data(type_name);
         }
         match state.origin() {
-            Some(Origin::Create { .. }) => true,
+            Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.undone_runs.contains(run),
             Some(Origin::Import { .. }) => false,
             None => self.created.contains(&identity_of(state)) || is_pending && !holds_data(type_name),
         }
@@ -269,4 +272,27 @@ pub(super) fn cannot_return(state: &ResourceState) -> Error {
     );
     Error::new(Code::CannotRollBack, message)
         .hint("deploy the earlier app instead, which creates an empty one")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_deleted_only_if_an_undone_run_has_created_it() {
+        let restoration = Restoration { undone_runs: ["undone".to_owned()].into(), ..Restoration::default() };
+
+        for (type_name, run, is_deleted) in [
+            ("AWS::DynamoDB::Table", "undone", true),
+            ("AWS::DynamoDB::Table", "earlier", false),
+            ("AWS::IAM::Role", "earlier", true),
+        ] {
+            let mut state = ResourceState::new(type_name, "orders");
+            state.set_origin(Some(Origin::Create { run: run.to_owned(), mark: None }));
+
+            for is_pending in [false, true] {
+                assert_eq!(restoration.may_delete(&state, is_pending), is_deleted, "{type_name} of {run}");
+            }
+        }
+    }
 }

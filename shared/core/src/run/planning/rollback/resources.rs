@@ -35,6 +35,11 @@ pub fn restorations(
 ) -> Result<BTreeMap<RecordKey, Restoration>> {
     let mut restorations = BTreeMap::new();
     let mut errors = Vec::new();
+
+    // A stack that has only started early has no entry of that run, but its producer has one.
+    let undone = stacks.values().flat_map(|stack| &stack.undone);
+    let undone_runs: BTreeSet<String> = undone.map(|(key, _)| key.run.clone()).collect();
+
     // Resources move only within a region, so each region is traced by itself.
     for region in stacks.keys().map(|key| &key.region).collect::<BTreeSet<_>>() {
         let here = stacks.iter().filter(|(key, _)| key.region == *region);
@@ -45,6 +50,7 @@ pub fn restorations(
             let mut restoration = Restoration {
                 point: point.clone(),
                 retained: past.retained(&key.stack, &resources, log),
+                undone_runs: undone_runs.clone(),
                 created: past.created(&key.stack),
                 has_moves,
                 resources,
