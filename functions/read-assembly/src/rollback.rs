@@ -13,11 +13,11 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::plan::restoration::Restoration;
 use cdkd_core::revision::Revision;
 use cdkd_core::revision::history::History;
-use cdkd_core::revision::log::{Log, LoggedRun, RollbackPoint};
+use cdkd_core::revision::log::{Log, RollbackPoint};
 use cdkd_core::run::Run;
-use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::repeat::named_revision;
+use cdkd_core::run::planning::rollback::attempts::Attempts;
 use cdkd_core::run::planning::rollback::resources::{Given, restorations};
 use cdkd_core::run::planning::rollback::selection::{RollbackScope, cannot_go_back, check_named};
 use cdkd_core::run::planning::rollback::target::{LastDeploy, NamedStacks};
@@ -90,13 +90,16 @@ pub(crate) async fn read_stacks(
     let log = invocation.state.log().await?;
     let named = NamedStacks::of(input);
     check_named(&log, &named)?;
-    let (logged, found, point) = Box::pin(target(invocation, &log, input, rollback_to)).await?;
+    let Target { attempts, point, undone_runs } =
+        Box::pin(target(invocation, &log, input, rollback_to)).await?;
+    let (logged, found) = attempts.merged();
     let is_last = rollback_to == PREVIOUS;
     let scope = RollbackScope {
         log: &log,
-        run: logged,
+        run: &logged,
         summary: &found,
         point,
+        attempts: attempts.points(),
         is_last,
         named,
         app: input.app_name.as_deref(),
@@ -116,6 +119,7 @@ pub(crate) async fn read_stacks(
         format!("the stacks go back to how they were {when} the run `{}`", scope.point.run),
         "resources that have been deleted since are created anew: deleted data does not return".to_owned(),
     ];
+    notices.splice(1..1, undone_runs);
     let mut descriptions = BTreeMap::new();
     let mut members = Members::new();
     let mut newer = Vec::new();
@@ -154,7 +158,7 @@ pub(crate) async fn read_stacks(
         names: changed,
         newer,
         restorations,
-        order: found.order(),
+        order: attempts.last.1.order(),
         notices,
         warnings,
     };
@@ -163,25 +167,44 @@ pub(crate) async fn read_stacks(
     Ok((location, members, rollback))
 }
 
-/// Finds the run that the input means, with its summary.
+/// What the input of a rollback means.
+struct Target<'l> {
+    attempts: Attempts<'l>,
+    point: RollbackPoint,
+    /// A line for each run, if just the last deploy is undone.
+    undone_runs: Vec<String>,
+}
+
+impl<'l> Target<'l> {
+    fn before(attempts: Attempts<'l>) -> Self {
+        Self { point: attempts.first().point(true), undone_runs: attempts.notices(), attempts }
+    }
+}
+
 async fn target<'l>(
     invocation: &Invocation,
     log: &'l Log,
     input: &DeployInput,
     rollback_to: &str,
-) -> Result<(&'l LoggedRun, DeploySummary, RollbackPoint)> {
+) -> Result<Target<'l>> {
     if rollback_to != PREVIOUS {
         let (run, point) = log.find(rollback_to)?;
-        return Ok((run, invocation.state.summary(run).await?, point));
+        let named = (run, invocation.state.summary(run).await?);
+        if point.is_before
+            && let Some(attempts) = Attempts::beginning_with(&named, log, &invocation.state).await?
+        {
+            return Ok(Target::before(attempts));
+        }
+        return Ok(Target { attempts: Attempts::only(named), point, undone_runs: Vec::new() });
     }
+
     let search = LastDeploy::of(input);
     let reads = search
         .candidates(log)
         .into_iter()
         .map(|run| async move { Ok::<_, Error>((run, invocation.state.summary(run).await?)) });
     let read = try_concurrently(IN_FLIGHT, reads).await?;
-    let (run, found) = search.choose(log, &read)?;
-    Ok((run, found.clone(), run.point(true)))
+    search.choose(log, &read, &invocation.state).await.map(Target::before)
 }
 
 /// Returns the stacks that go back, and a warning for each stack of the target deploy that does not.

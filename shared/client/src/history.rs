@@ -7,6 +7,7 @@ use cdkd_core::revision::history::{Before, EntryKey};
 use cdkd_core::revision::log::{self, Log, LoggedRun};
 use cdkd_core::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use cdkd_core::run::documents::history::{Entry, StoredEntry};
+use cdkd_core::run::planning::rollback::attempts::LogReader;
 use cdkd_core::run::planning::rollback::target::{Deployer, LastDeploy, NamedStacks};
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -39,8 +40,33 @@ pub enum EntryStatus {
 /// The earlier name of [`EntryStatus`].
 pub type Fate = EntryStatus;
 
+struct StoredLog<'a> {
+    client: &'a Client,
+    storage: &'a StateStorage,
+}
+
+impl LogReader for StoredLog<'_> {
+    type Error = Error;
+
+    async fn read_summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
+        self.client.summary(self.storage, run).await
+    }
+
+    async fn read_entry(&self, stack: &RecordKey, key: &EntryKey) -> Result<StoredEntry> {
+        let entry = self.client.stored_entry(self.storage, stack, key).await?;
+        entry.ok_or_else(|| {
+            Error::of(Code::PlanOutdated, format!("another run has changed the history of {stack}"))
+        })
+    }
+
+    async fn read_record(&self, stack: &RecordKey) -> Result<Option<Vec<u8>>> {
+        self.client.listed_object(self.storage, &stack.state(&self.storage.prefix)).await
+    }
+}
+
 impl Client {
-    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks. `stacks` are their names in AWS.
+    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks, and the incomplete ones directly
+    /// before it. `stacks` are their names in AWS.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
@@ -51,8 +77,8 @@ impl Client {
         let read = async |run| Result::Ok((run, self.summary(storage, run).await?));
         let read: Vec<_> =
             stream::iter(search.candidates(&log)).map(read).buffered(READS).try_collect().await?;
-        let (run, _) = search.choose(&log, &read)?;
-        Ok(run.point(true).name())
+        let attempts = search.choose(&log, &read, &StoredLog { client: self, storage }).await?;
+        Ok(attempts.first().point(true).name())
     }
 
     /// Returns the stacks that the input of a run has chosen. `rollback_to` names the run as `rollbackTo` does.
@@ -86,6 +112,17 @@ impl Client {
         Ok(DeploySummary::read(run, &body.ok_or_else(gone)?)?)
     }
 
+    async fn stored_entry(
+        &self,
+        storage: &StateStorage,
+        stack: &RecordKey,
+        key: &EntryKey,
+    ) -> Result<Option<StoredEntry>> {
+        let place = key.place(stack, &storage.prefix);
+        let Some(body) = self.listed_object(storage, &place).await? else { return Ok(None) };
+        Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{place}`"), "delete it"))?))
+    }
+
     /// Returns the newest entries of the stacks that are `wanted`, the last one first.
     ///
     /// # Errors
@@ -105,10 +142,10 @@ impl Client {
         }
         found.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
         let read = async |(stack, key, next): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
-            let place = key.place(stack, &storage.prefix);
-            let Some(body) = self.listed_object(storage, &place).await? else { return Ok(None) };
-            let StoredEntry { entry, is_undone, .. } =
-                format::read(&body).map_err(|why| why.into_error(&format!("`{place}`"), "delete it"))?;
+            let Some(StoredEntry { entry, is_undone, .. }) = self.stored_entry(storage, stack, key).await?
+            else {
+                return Ok(None);
+            };
             let (after, status) = match next {
                 Some(next) => (Some(next.before.clone()), EntryStatus::Earlier),
                 None => (

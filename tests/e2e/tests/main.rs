@@ -42,6 +42,7 @@ mod installation;
 mod kills;
 mod language;
 mod large_runs;
+mod last_complete_deploy;
 mod leaks;
 mod leaving;
 mod lenient;

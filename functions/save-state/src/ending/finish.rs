@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::each;
 use crate::ending::abort::AbortResponse;
+use crate::ending::log::{note_completion, with_incomplete_run};
 use crate::ending::steps::steps_to_report;
 use crate::ending::tidy::tidy;
 use crate::saving::watch;
@@ -65,7 +66,8 @@ pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<
         let (config, ends) = read?;
         conclude(invocation, &run, &config, &summaries, ends, error).await
     };
-    let (response, tidied) = futures::join!(Box::pin(concluded), tidied);
+    let noted = note_completion(invocation, &run, &summaries);
+    let (response, tidied, ()) = futures::join!(Box::pin(concluded), tidied, Box::pin(noted));
     tidied.and(response)
 }
 
@@ -81,6 +83,7 @@ async fn conclude(
     let ending = Ending { run, config: Some(config), stacks: parts };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
         let error = Box::pin(watch::report(invocation, run, error, summaries)).await?;
+        let error = Box::pin(with_incomplete_run(invocation, run, summaries, error)).await;
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
         return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));
     }

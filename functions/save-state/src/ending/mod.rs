@@ -2,6 +2,7 @@
 
 pub mod abort;
 pub mod finish;
+mod log;
 pub mod notify;
 pub mod steps;
 pub mod tidy;

@@ -14,6 +14,7 @@ mod early;
 mod entering;
 pub mod estate;
 pub mod journal;
+mod log;
 pub mod objects;
 pub mod other_stacks;
 pub mod protocol;

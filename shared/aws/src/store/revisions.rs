@@ -6,9 +6,7 @@ use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{self, EntryKey, History};
-use cdkd_core::revision::log::{self, Log, LogKey, LoggedRun};
 use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
-use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::state::Record;
@@ -34,33 +32,6 @@ pub struct Revisions<'a> {
 pub type Fetched = BTreeMap<String, Vec<u8>>;
 
 impl StateBucket {
-    /// Returns the log of deploys, with the histories of all stacks.
-    pub async fn log(&self) -> Result<Log> {
-        let prefix = &self.settings.prefix;
-        let listed = self.aws.store.list(&self.settings.state_bucket, &log::listed_folder(prefix)).await?;
-        Ok(Log::of_listing(listed.iter().map(|object| object.key.as_str()), prefix))
-    }
-
-    /// Reads the summary of a run that the log has shown.
-    pub async fn summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
-        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.place).await? else {
-            let message = format!("the run `{}` has just left the history", run.name);
-            return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
-        };
-        DeploySummary::read(run, &object.body)
-    }
-
-    /// Adds the summary of a run to the log, unless its plan changes nothing.
-    pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
-        let Some((key, summary)) = summary else { return Ok(()) };
-        let place = key.place(&self.settings.prefix);
-        self.aws
-            .store
-            .put(&self.settings.state_bucket, &place, format::write(summary), Condition::Always)
-            .await
-            .map(drop)
-    }
-
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
         let bucket = &self.settings.state_bucket;
         let prefix = &self.settings.prefix;

@@ -73,6 +73,18 @@ impl LogKey {
     }
 }
 
+/// Returns the key of the object which says that all stacks of a run have published. `now` tells it from an earlier run of that name.
+pub fn completion_marker(prefix: &str, run: &str, now: i64) -> String {
+    format!("{}complete/{now:013}~{run}.json", folder(prefix))
+}
+
+/// Returns the time and the run of a [`completion_marker`].
+fn parse_completion_marker<'p>(place: &'p str, prefix: &str) -> Option<(i64, &'p str)> {
+    let name = place.strip_prefix(&folder(prefix))?.strip_prefix("complete/")?.strip_suffix(".json")?;
+    let (at, run) = name.split_once('~')?;
+    Some((at.parse().ok()?, run))
+}
+
 /// No stack can have a name that begins with `_`.
 fn folder(prefix: &str) -> String {
     format!("{}_log/", listed_folder(prefix))
@@ -113,6 +125,8 @@ pub struct Log {
     /// The last run comes first.
     pub runs: Vec<LoggedRun>,
     pub histories: Histories,
+    /// The keys of the [completion markers](completion_marker), by the names of their runs and their times.
+    completions: BTreeMap<(String, i64), String>,
 }
 
 impl Log {
@@ -120,7 +134,11 @@ impl Log {
     pub fn of_listing<'p>(places: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
         let histories = history::of_listing(places.clone(), prefix);
         let mut runs = BTreeMap::new();
+        let mut completions = BTreeMap::new();
         for place in places {
+            if let Some((at, run)) = parse_completion_marker(place, prefix) {
+                completions.insert((run.to_owned(), at), place.to_owned());
+            }
             let Some(LogKey { at, kind, owner, run }) = LogKey::parse(place, prefix) else {
                 continue;
             };
@@ -150,7 +168,12 @@ impl Log {
                     .insert(stack.clone());
             }
         }
-        Self { runs: runs.into_values().rev().collect(), histories }
+        Self { runs: runs.into_values().rev().collect(), histories, completions }
+    }
+
+    /// Whether a run has noted that all of its stacks have published.
+    pub fn is_marked_complete(&self, run: &LoggedRun) -> bool {
+        self.completions.range((run.name.clone(), run.at)..(run.name.clone(), i64::MAX)).next().is_some()
     }
 
     /// Returns the run that has written an entry, unless that has only made other stacks follow.
@@ -184,6 +207,14 @@ impl Log {
                 obsolete.summaries.push(&run.place);
             }
         }
+
+        let names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
+        for ((run, at), place) in &self.completions {
+            // A listing of several pages may show the marker of a new run without its summary.
+            if !names.contains(run) && now - at >= DAY {
+                obsolete.summaries.push(place);
+            }
+        }
         obsolete
     }
 }
@@ -192,6 +223,6 @@ impl Log {
 pub struct Obsolete<'l> {
     /// The stacks that are gone, and whose histories and revisions may go too.
     pub histories: Vec<&'l RecordKey>,
-    /// The keys of summaries.
+    /// The keys of summaries and of completion markers.
     pub summaries: Vec<&'l str>,
 }

@@ -30,6 +30,8 @@ pub struct DeploySummary {
     pub stacks: Vec<LoggedStack>,
     /// If the run is a rollback, the moment to which it goes back. It undoes the later runs.
     pub returns_to: Option<RollbackPoint>,
+    /// Whether the run writes a [marker](crate::revision::log::completion_marker) once it is complete. Earlier versions of cdkd do not.
+    pub marks_completion: bool,
 }
 
 impl Format for DeploySummary {
@@ -78,7 +80,7 @@ impl DeploySummary {
         let task = plan.config.deploy()?;
         let places: BTreeMap<RecordKey, &StackOfLevel> =
             plan.config.levels.iter().flatten().map(|place| (place.key(), place)).collect();
-        let mut summary = Self { claims: task.claims.clone(), ..Self::default() };
+        let mut summary = Self { claims: task.claims.clone(), marks_completion: true, ..Self::default() };
         let mut at = None;
         for Deployment { stack, planned } in plan.deployments() {
             let config = &stack.stack.inputs.config;
@@ -142,7 +144,7 @@ impl DeploySummary {
             depended_on: BTreeSet::new(),
         };
         let stacks = entry.stacks.iter().cloned().chain(unlisted).map(stack).collect();
-        Self { claims: entry.claims, app: entry.app, stacks, returns_to: None }
+        Self { claims: entry.claims, app: entry.app, stacks, ..Self::default() }
     }
 
     pub fn stack(&self, key: &RecordKey) -> Option<&LoggedStack> {

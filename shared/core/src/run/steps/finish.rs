@@ -302,6 +302,16 @@ pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool
     }
 }
 
+/// Whether a deploy has changed a stack, and all of its stacks have published. Deletes may still be pending.
+pub fn is_complete(summaries: &[StackSummary]) -> bool {
+    let has_published = |summary: &StackSummary| {
+        matches!(summary.outcome, Outcome::Deployed | Outcome::DeletesPending | Outcome::Destroyed)
+    };
+
+    summaries.iter().any(has_published)
+        && summaries.iter().all(|summary| has_published(summary) || summary.outcome == Outcome::Unchanged)
+}
+
 /// Leaves out the last errors of a list until the rest fits.
 fn fewer_errors(
     details: &Map<String, Value>,

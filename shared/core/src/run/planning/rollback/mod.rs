@@ -1,9 +1,10 @@
 //! Decides from the [log](crate::revision::log) what a rollback deploys. `docs/history.md` has the details.
 //!
-//! 1. [`target`] finds the run that the input means.
+//! 1. [`target`] finds the run that the input means, and [`attempts`] the incomplete ones that are undone with it.
 //! 2. [`selection`] decides which stacks go back, and to which revisions.
 //! 3. [`resources`] decides which resources each of them gets.
 
+pub mod attempts;
 pub mod resources;
 pub mod selection;
 pub mod target;
@@ -77,18 +78,6 @@ impl RollbackPoint {
     /// Whether a run has changed a stack since, or its history is too short to tell.
     pub fn has_changed(&self, key: &RecordKey, history: &History) -> bool {
         !self.undone(key, history).is_ok_and(<[_]>::is_empty)
-    }
-
-    /// Refuses to undo only the target run if another run has deployed the stack since.
-    ///
-    /// # Errors
-    /// Returns `CannotRollBack`.
-    pub fn check_is_last(&self, key: &RecordKey, undone: &[EntryKey]) -> Result<()> {
-        let Some(later) = undone.iter().find(|entry| !self.is_of(entry) && entry.occasion.is_deploy()) else {
-            return Ok(());
-        };
-        Err(refusal(format!("the run `{}` has deployed {key} after the run `{}`", later.run, self.run))
-            .hint(format!("to undo both, give `--to {}`", self.name())))
     }
 }
 

@@ -21,6 +21,8 @@ pub struct RollbackScope<'a> {
     pub run: &'a LoggedRun,
     pub summary: &'a DeploySummary,
     pub point: RollbackPoint,
+    /// The [attempts](super::attempts) for which `run` stands.
+    pub attempts: Vec<RollbackPoint>,
     /// Whether only this run is to be undone. That concerns only the stacks which it has changed.
     pub is_last: bool,
     pub named: NamedStacks,
@@ -55,6 +57,17 @@ fn owner_of(record: &Record, undone: &[(EntryKey, StoredEntry)]) -> Option<Strin
 impl<'a> RollbackScope<'a> {
     fn is_of_deploy(&self, key: &RecordKey) -> bool {
         self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
+    }
+
+    fn is_attempt(&self, entry: &EntryKey) -> bool {
+        self.attempts.iter().any(|attempt| attempt.is_of(entry))
+    }
+
+    /// Whether a stack that no attempt has changed has got a deploy of its own between two of them.
+    fn was_deployed_beside(&self, key: &RecordKey, history: &History) -> bool {
+        let is_between =
+            |entry: &EntryKey| entry.occasion.is_deploy() && (self.point.at..self.run.at).contains(&entry.at);
+        self.is_last && !self.run.changed.contains(key) && history.entries.iter().any(is_between)
     }
 
     /// Whether a stack of the target deploy existed at the rollback point.
@@ -97,17 +110,25 @@ impl<'a> RollbackScope<'a> {
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
         let is_meant =
             |key: &RecordKey| self.names_stacks() || self.is_of_deploy(key) || joined.contains(key);
-        self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_meant(key)).collect()
+        let meant = self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_meant(key));
+        meant.filter(|(key, history)| !self.was_deployed_beside(key, history)).collect()
     }
 
     /// Returns the entries that the rollback undoes in a stack.
     ///
     /// # Errors
-    /// Returns the errors of [`RollbackPoint::undone`] and [`RollbackPoint::check_is_last`].
+    /// Returns the errors of [`RollbackPoint::undone`], and `CannotRollBack` if only the last deploy is to be undone, and
+    /// another run has deployed the stack since.
     pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
         let undone = self.point.undone(key, history)?;
-        if self.is_last {
-            self.point.check_is_last(key, undone)?;
+
+        if self.is_last
+            && let Some(later) =
+                undone.iter().find(|entry| !self.is_attempt(entry) && entry.occasion.is_deploy())
+        {
+            let message =
+                format!("the run `{}` has deployed {key} after the run `{}`", later.run, self.point.run);
+            return Err(refusal(message).hint(format!("to undo both, give `--to {}`", self.point.name())));
         }
         Ok(undone)
     }
@@ -137,7 +158,7 @@ impl<'a> RollbackScope<'a> {
         let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
         // The stack existed at the rollback point, yet a later run has found none. So it was destroyed in
         // between.
-        if first.before == Before::New && !self.point.is_of(first) && is_member {
+        if first.before == Before::New && !self.is_attempt(first) && is_member {
             return true;
         }
         // A pruned stack is still the same if its own app or a rollback has brought it back.
@@ -171,7 +192,7 @@ impl<'a> RollbackScope<'a> {
             || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
         // What the app itself has done to a dependency is undone, as long as its owner has not deployed it since.
         let is_by_app = |entry: &EntryKey| {
-            self.point.is_of(entry)
+            self.is_attempt(entry)
                 || self.run.owner.is_some()
                     && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
         };

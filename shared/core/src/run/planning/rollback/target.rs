@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::attempts::{Attempts, LogReader};
 use super::refusal;
 use crate::assembly::glob::glob_matches;
 use crate::assembly::input::DeployInput;
@@ -14,7 +15,7 @@ use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 
 /// How many characters of the name of a run are enough, if no other begins with them.
 const SHORTEST: usize = 8;
-/// How many summaries are read to find the last deploy.
+/// How many summaries are read of runs whose keys do not suggest that they are meant.
 const SEARCHED: usize = 500;
 /// How many apps, and how many stacks of each, a refusal names.
 const NAMED: usize = 5;
@@ -112,6 +113,7 @@ impl LastDeploy {
     /// Returns the runs whose summaries [`Self::choose`] needs, the last one first.
     pub fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
         let mut candidates = Vec::new();
+        let mut owners = BTreeSet::new();
         for run in log.runs.iter().filter(|run| run.is_deploy() || run.kind == RunKind::Rollback) {
             // `None` means that the key of the run does not tell, so its summary has to be read.
             let is_own = match (&self.deployer, &run.owner) {
@@ -123,23 +125,40 @@ impl LastDeploy {
             if is_own == Some(false) && run.is_deploy() {
                 continue;
             }
-            candidates.push(run);
-            let is_certain = is_own == Some(true)
-                && run.is_deploy()
-                && run.changed.iter().any(|key| self.stacks.have(key));
+
+            let has_stacks = run.changed.iter().any(|key| self.stacks.have(key));
+            let is_last_of_owner = run.is_deploy() && owners.insert(&run.owner);
+            let is_likely = has_stacks && (is_own.is_some() || is_last_of_owner || !run.is_deploy());
+            if is_likely || candidates.len() < SEARCHED {
+                candidates.push(run);
+            }
+
             // The log has the newest run first, so no run after a certain match can be the last deploy.
-            if is_certain || candidates.len() == SEARCHED {
+            if is_own == Some(true) && run.is_deploy() && has_stacks {
                 break;
             }
         }
         candidates
     }
 
-    /// Returns the last deploy among the [candidates](Self::candidates).
+    /// Returns the last deploy among the [candidates](Self::candidates), with its earlier attempts.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if there is none, if several apps could be meant, or if the stacks have gone back further already.
-    pub fn choose<'r, 'l>(&self, log: &Log, read: &'r [ReadRun<'l>]) -> Result<&'r ReadRun<'l>> {
+    pub async fn choose<'l, R: LogReader>(
+        &self,
+        log: &'l Log,
+        read: &[ReadRun<'l>],
+        reader: &R,
+    ) -> std::result::Result<Attempts<'l>, R::Error> {
+        let last = self.last(log, read)?;
+        let attempts = Attempts::up_to(last.clone(), log, reader).await?;
+
+        self.check_is_not_undone(log, &attempts, read)?;
+        Ok(attempts)
+    }
+
+    fn last<'r, 'l>(&self, log: &Log, read: &'r [ReadRun<'l>]) -> Result<&'r ReadRun<'l>> {
         let is_meant = |found: &&ReadRun<'_>| {
             found.0.is_deploy()
                 && self.has_made(&found.1)
@@ -150,7 +169,6 @@ impl LastDeploy {
         if matches!(self.deployer, Deployer::Caller(_)) {
             check_one_app(log, &deploys)?;
         }
-        self.check_is_not_undone(log, last, read)?;
         Ok(last)
     }
 
@@ -174,9 +192,9 @@ impl LastDeploy {
 
     /// Refuses to undo the last deploy if a rollback has already gone back further. The stacks would move
     /// forward again.
-    fn check_is_not_undone(&self, log: &Log, last: &ReadRun<'_>, read: &[ReadRun<'_>]) -> Result<()> {
-        let (deploy, _) = last;
-        for key in log.touched(last).iter().filter(|key| self.stacks.have(key)) {
+    fn check_is_not_undone(&self, log: &Log, attempts: &Attempts<'_>, read: &[ReadRun<'_>]) -> Result<()> {
+        let (deploy, _) = attempts.last;
+        for key in log.touched(&attempts.last).iter().filter(|key| self.stacks.have(key)) {
             let mut later = read.iter().filter(|(run, _)| run.at > deploy.at && run.changed.contains(key));
             let Some((rollback, DeploySummary { returns_to: Some(point), .. })) = later.next() else {
                 continue;
@@ -186,7 +204,7 @@ impl LastDeploy {
                 .get(key)
                 .and_then(|history| point.undone(key, history).ok())
                 .unwrap_or_default();
-            if undone.iter().any(|entry| entry.at < deploy.at && entry.occasion.is_deploy()) {
+            if undone.iter().any(|entry| entry.at < attempts.first().at && entry.occasion.is_deploy()) {
                 let message = format!(
                     "the run `{}` has undone the last deploy of {key} already, and earlier ones too",
                     rollback.name

@@ -1,14 +1,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::FutureExt as _;
 use serde_json::{Value, json};
 
+use super::attempts::LogReader;
 use super::resources::{Given, restorations};
 use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
 use crate::plan::restoration::{Restoration, identity_of};
 use crate::revision::history::{Before, RunKind};
-use crate::revision::log::{Log, LogKey, owner_of};
+use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::state::{AppMembership, Deploy, ResourceState};
 
@@ -51,14 +53,22 @@ impl Account {
             }
         }
         let run = entry_key(at, kind, Before::New).run;
+        self.places.push(completion_marker("cdkd", &run, at));
         self.places.push(LogKey { at, kind, owner: owner_of(app, "ci"), run }.place("cdkd"));
-        let summary = json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed });
+        let summary =
+            json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed, "marksCompletion": true });
         self.summaries.insert(at, serde_json::from_value(summary).unwrap());
         self
     }
 
     fn deploy(self, at: i64, app: Option<&str>, stacks: &[&str]) -> Self {
         self.run(at, RunKind::Deploy, app, stacks)
+    }
+
+    /// Takes the completion marker from the last run.
+    fn incomplete(mut self) -> Self {
+        self.places.remove(self.places.len() - 2);
+        self
     }
 
     fn log(&self) -> Log {
@@ -71,7 +81,7 @@ impl Account {
         let search = LastDeploy { deployer, stacks: NamedStacks { patterns, region: None } };
         let read: Vec<_> =
             search.candidates(&log).into_iter().map(|run| (run, self.summaries[&run.at].clone())).collect();
-        search.choose(&log, &read).map(|(run, _)| run.at)
+        search.choose(&log, &read, self).now_or_never().unwrap().map(|attempts| attempts.first().at)
     }
 
     fn scope<'a>(&'a self, log: &'a Log, rollback_to: &str) -> RollbackScope<'a> {
@@ -80,11 +90,28 @@ impl Account {
             log,
             run,
             summary: &self.summaries[&run.at],
+            attempts: vec![point.clone()],
             point,
             is_last: false,
             named: NamedStacks::default(),
             app: None,
         }
+    }
+}
+
+impl LogReader for Account {
+    type Error = Error;
+
+    async fn read_summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
+        Ok(self.summaries[&run.at].clone())
+    }
+
+    async fn read_entry(&self, _: &RecordKey, _: &EntryKey) -> Result<StoredEntry> {
+        Ok(serde_json::from_value(json!({ "revision": crate::digest::Digest::of(b"next") })).unwrap())
+    }
+
+    async fn read_record(&self, _: &RecordKey) -> Result<Option<Vec<u8>>> {
+        Ok(None)
     }
 }
 
@@ -142,6 +169,59 @@ fn the_last_deploy_may_have_left_no_stack_with_a_history() {
     assert!(
         account.last_deploy(app("wiki"), &[]).unwrap_err().message().contains("no deploy of the app `wiki`")
     );
+}
+
+#[test]
+fn the_incomplete_runs_directly_before_the_last_deploy_are_undone_with_it() {
+    let shop = Some("shop");
+    let failed = || {
+        Account::default().deploy(1, shop, &["+A", "+B", "+C"]).deploy(2, shop, &["~A", "~B"]).incomplete()
+    };
+
+    for (case, account, first) in [
+        ("a fix", failed().deploy(3, shop, &["A", "~B"]), 2),
+        ("two retries", failed().deploy(3, shop, &["A", "~B"]).incomplete().deploy(4, shop, &["A", "~B"]), 2),
+        ("a deploy after the fix", failed().deploy(3, shop, &["A", "~B"]).deploy(4, shop, &["~A"]), 4),
+        ("no stack in common", failed().deploy(3, shop, &["~C"]), 3),
+        ("another stack in between", failed().deploy(3, shop, &["~C"]).deploy(4, shop, &["~B"]), 2),
+        (
+            "a redeploy in between",
+            failed().run(3, RunKind::Redeploy, shop, &["~B"]).deploy(4, shop, &["~B"]),
+            2,
+        ),
+        (
+            "a rollback in between",
+            failed().run(3, RunKind::Rollback, shop, &["~A"]).deploy(4, shop, &["~B"]),
+            4,
+        ),
+        ("another app", failed().deploy(3, Some("blog"), &["~B"]), 3),
+    ] {
+        assert_eq!(account.last_deploy(Deployer::Anybody, &[]).unwrap(), first, "{case}");
+    }
+}
+
+#[test]
+fn the_histories_tell_whether_a_run_of_an_earlier_version_was_complete() {
+    let mut account = Account::default();
+    for (at, stack) in [(1, "+A"), (2, "~A"), (3, "~A")] {
+        account = account.deploy(at, None, &[stack]).incomplete();
+        account.summaries.get_mut(&at).unwrap().marks_completion = false;
+    }
+
+    // The second run has found another revision than the first, and the third the same as the second.
+    assert_eq!(account.last_deploy(Deployer::Anybody, &["A"]).unwrap(), 2);
+}
+
+#[test]
+fn the_last_deploy_is_found_behind_any_number_of_others() {
+    let mut account = Account::default().deploy(1, Some("shop"), &["+A"]).deploy(2, Some("shop"), &["~A"]);
+    for at in 3..1200 {
+        let kind = if at % 2 == 0 { RunKind::Deploy } else { RunKind::Rollback };
+        account = account.run(at, kind, Some("blog"), &["~B"]);
+    }
+
+    assert_eq!(account.last_deploy(Deployer::Anybody, &["A"]).unwrap(), 2);
+    assert_eq!(account.last_deploy(app("shop"), &[]).unwrap(), 2);
 }
 
 #[test]

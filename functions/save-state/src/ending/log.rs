@@ -1,0 +1,56 @@
+//! Notes in the log of deploys that a run is complete, or tells from it what a rolled-back one has returned to.
+//!
+//! Neither decides the outcome of the run, so a failure here is only logged.
+
+use cdkd_aws::Invocation;
+use cdkd_core::run::planning::rollback::attempts::Attempts;
+use cdkd_core::run::steps::finish::{Outcome, StackSummary, is_complete};
+use cdkd_core::run::{Run, RunOperation};
+use cdkd_core::{Error, Result};
+
+pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
+    if run.operation == RunOperation::Deploy
+        && is_complete(summaries)
+        && let Err(error) = invocation.state.log_completion(&run.name).await
+    {
+        tracing::warn!(error = error.message(), "the log does not say that the run is complete");
+    }
+}
+
+/// Adds to the error of a run that its rollback has only returned to what an incomplete run had left.
+pub(crate) async fn with_incomplete_run(
+    invocation: &Invocation,
+    run: &Run,
+    summaries: &[StackSummary],
+    error: Error,
+) -> Error {
+    if summaries.iter().all(|summary| summary.outcome != Outcome::RolledBack) {
+        return error;
+    }
+
+    match incomplete_run(invocation, run).await {
+        Ok(Some(name)) => {
+            let first = error.hint_text().map(|hint| format!("{hint}; ")).unwrap_or_default();
+            let hint = format!(
+                "{first}what the incomplete run `{name}` has changed before this one is still live, and `cdkdctl rollback` returns to the last complete deploy"
+            );
+            error.hint(hint).detail("incompleteRun", name)
+        }
+        Ok(None) => error,
+        Err(unread) => {
+            tracing::warn!(error = unread.message(), "the log of deploys could not be read");
+            error
+        }
+    }
+}
+
+async fn incomplete_run(invocation: &Invocation, run: &Run) -> Result<Option<String>> {
+    let state = &invocation.state;
+    let log = state.log().await?;
+    let Some(own) = log.runs.iter().find(|logged| logged.name == run.name && logged.is_deploy()) else {
+        return Ok(None);
+    };
+
+    let attempts = Attempts::up_to((own, state.summary(own).await?), &log, state).await?;
+    Ok(attempts.first_still_live(&log, state).await?.map(|run| run.name.clone()))
+}

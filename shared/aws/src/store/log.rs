@@ -1,0 +1,70 @@
+//! Reads and writes the [log of deploys](cdkd_core::revision::log) in the state bucket.
+
+use cdkd_core::name::RecordKey;
+use cdkd_core::revision::history::EntryKey;
+use cdkd_core::revision::log::{self, Log, LogKey, LoggedRun};
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
+use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::run::planning::rollback::attempts::LogReader;
+use cdkd_core::{Code, Error, Result, format};
+
+use crate::settings;
+use crate::store::Condition;
+use crate::store::state::StateBucket;
+
+impl StateBucket {
+    /// Returns the log of deploys, with the histories of all stacks.
+    pub async fn log(&self) -> Result<Log> {
+        let prefix = &self.settings.prefix;
+        let listed = self.aws.store.list(&self.settings.state_bucket, &log::listed_folder(prefix)).await?;
+        Ok(Log::of_listing(listed.iter().map(|object| object.key.as_str()), prefix))
+    }
+
+    /// Reads the summary of a run that the log has shown.
+    pub async fn summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
+        let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.place).await? else {
+            let message = format!("the run `{}` has just left the history", run.name);
+            return Err(Error::new(Code::PlanOutdated, message).hint("start the run again"));
+        };
+        DeploySummary::read(run, &object.body)
+    }
+
+    /// Adds the summary of a run to the log, unless its plan changes nothing.
+    pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
+        let Some((key, summary)) = summary else { return Ok(()) };
+        let place = key.place(&self.settings.prefix);
+        self.aws
+            .store
+            .put(&self.settings.state_bucket, &place, format::write(summary), Condition::Always)
+            .await
+            .map(drop)
+    }
+
+    /// Notes that all stacks of a run have published.
+    pub async fn log_completion(&self, run: &str) -> Result<()> {
+        let place = log::completion_marker(&self.settings.prefix, run, settings::now());
+        self.aws
+            .store
+            .put(&self.settings.state_bucket, &place, b"{}".to_vec(), Condition::Always)
+            .await
+            .map(drop)
+    }
+}
+
+impl LogReader for StateBucket {
+    type Error = Error;
+
+    async fn read_summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
+        self.summary(run).await
+    }
+
+    async fn read_entry(&self, stack: &RecordKey, key: &EntryKey) -> Result<StoredEntry> {
+        self.revisions(stack).read_entry(key).await
+    }
+
+    async fn read_record(&self, stack: &RecordKey) -> Result<Option<Vec<u8>>> {
+        let found =
+            self.aws.store.get(&self.settings.state_bucket, &stack.state(&self.settings.prefix)).await?;
+        Ok(found.map(|object| object.body))
+    }
+}

@@ -1,0 +1,276 @@
+//! A deploy may take several attempts. Only the state before the first one is a state that somebody has wanted, so a rollback
+//! undoes them together.
+
+use std::collections::BTreeSet;
+
+use super::target::ReadRun;
+use crate::error::Error;
+use crate::name::RecordKey;
+use crate::revision::history::{Before, EntryKey, RunKind};
+use crate::revision::log::{Log, LoggedRun, RollbackPoint};
+use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
+use crate::run::documents::history::StoredEntry;
+use crate::state::Record;
+use crate::text::{format_time, one_line};
+
+/// Reads what the listing of the [`Log`] does not tell.
+pub trait LogReader {
+    type Error: From<Error>;
+
+    fn read_summary(&self, run: &LoggedRun) -> impl Future<Output = Result<DeploySummary, Self::Error>>;
+
+    fn read_entry(
+        &self,
+        stack: &RecordKey,
+        key: &EntryKey,
+    ) -> impl Future<Output = Result<StoredEntry, Self::Error>>;
+
+    /// Returns the body of the state record of a stack, if it has one.
+    fn read_record(&self, stack: &RecordKey) -> impl Future<Output = Result<Option<Vec<u8>>, Self::Error>>;
+}
+
+/// A run, and the incomplete runs directly before it that share a stack with it.
+#[derive(Clone, Debug)]
+pub struct Attempts<'l> {
+    pub last: ReadRun<'l>,
+    /// The newest comes first.
+    pub earlier: Vec<ReadRun<'l>>,
+}
+
+impl<'l> Attempts<'l> {
+    pub const fn only(last: ReadRun<'l>) -> Self {
+        Self { last, earlier: Vec::new() }
+    }
+
+    /// Finds the attempts that have led to a run.
+    ///
+    /// # Errors
+    /// Returns the errors of the reader.
+    pub async fn up_to<R: LogReader>(last: ReadRun<'l>, log: &'l Log, reader: &R) -> Result<Self, R::Error> {
+        let mut attempts = Self::only(last);
+
+        while let Some(runs) = attempts.next_incomplete(log, reader).await? {
+            attempts.earlier.extend(runs);
+            attempts.earlier.sort_by_key(|(run, _)| std::cmp::Reverse(run.at));
+        }
+        Ok(attempts)
+    }
+
+    /// Returns the attempts of the last deploy, if they begin with this run. A client or a saved plan names them by their first.
+    ///
+    /// # Errors
+    /// Returns the errors of the reader.
+    pub async fn beginning_with<R: LogReader>(
+        first: &ReadRun<'l>,
+        log: &'l Log,
+        reader: &R,
+    ) -> Result<Option<Self>, R::Error> {
+        let (run, summary) = first;
+        let stacks = stacks_of(summary);
+        let later = || log.runs.iter().filter(|other| other.at > run.at && other.is_deploy());
+        let of_stacks = later().find(|other| !other.changed.is_disjoint(&stacks));
+        let of_owner = later().find(|other| other.owner == run.owner);
+
+        if !log.is_marked_complete(run) {
+            for last in [of_owner, of_stacks].into_iter().flatten() {
+                let attempts = Self::up_to((last, reader.read_summary(last).await?), log, reader).await?;
+                if attempts.first() == *run {
+                    return Ok(Some(attempts));
+                }
+            }
+        }
+        Ok(of_stacks.is_none().then(|| Self::only(first.clone())))
+    }
+
+    /// Returns the last run before the known attempts that has changed one of their stacks, with its own retries. Returns `None`
+    /// if one of these is complete, or belongs to another app.
+    async fn next_incomplete<R: LogReader>(
+        &self,
+        log: &'l Log,
+        reader: &R,
+    ) -> Result<Option<Vec<ReadRun<'l>>>, R::Error> {
+        // A redeploy only repeats what it finds, whether that is complete or not.
+        let runs = || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
+        let stacks: BTreeSet<RecordKey> = self.all().flat_map(|(_, summary)| stacks_of(summary)).collect();
+
+        let previous = runs().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
+        let Some(previous) = previous.filter(|run| !log.is_marked_complete(run)) else { return Ok(None) };
+        let summary = reader.read_summary(previous).await?;
+        if !self.is_attempt(previous, &summary, log, reader).await? {
+            return Ok(None);
+        }
+
+        let its_stacks = stacks_of(&summary);
+        let between: Vec<&LoggedRun> =
+            runs().filter(|run| run.at > previous.at && self.all().all(|(known, _)| known != run)).collect();
+        let mut found = vec![(previous, summary)];
+        for run in between {
+            let has_changed_them = !run.changed.is_disjoint(&its_stacks);
+            if !has_changed_them && run.owner != previous.owner {
+                continue;
+            }
+
+            let summary = reader.read_summary(run).await?;
+            if has_changed_them || !stacks_of(&summary).is_disjoint(&previous.changed) {
+                if !self.is_attempt(run, &summary, log, reader).await? {
+                    return Ok(None);
+                }
+                found.push((run, summary));
+            }
+        }
+        Ok(Some(found))
+    }
+
+    async fn is_attempt<R: LogReader>(
+        &self,
+        run: &LoggedRun,
+        summary: &DeploySummary,
+        log: &Log,
+        reader: &R,
+    ) -> Result<bool, R::Error> {
+        let is_of_other_app =
+            summary.app.as_ref().zip(self.last.1.app.as_ref()).is_some_and(|(one, other)| one != other);
+        Ok(!is_of_other_app && !is_complete(run, summary, log, reader).await?)
+    }
+
+    /// Returns all attempts, the newest first.
+    fn all(&self) -> impl Iterator<Item = &ReadRun<'l>> {
+        std::iter::once(&self.last).chain(&self.earlier)
+    }
+
+    pub fn first(&self) -> &'l LoggedRun {
+        self.earlier.last().unwrap_or(&self.last).0
+    }
+
+    /// Returns the moment before each attempt.
+    pub fn points(&self) -> Vec<RollbackPoint> {
+        self.all().map(|(run, _)| run.point(true)).collect()
+    }
+
+    /// Returns one run that stands for all attempts. Each stack is in it as its first attempt has found it.
+    pub fn merged(&self) -> (LoggedRun, DeploySummary) {
+        let mut merged_run = self.last.0.clone();
+        let mut merged = self.last.1.clone();
+
+        for (run, summary) in &self.earlier {
+            merged_run.changed.extend(run.changed.iter().cloned());
+            for stack in &summary.stacks {
+                match merged.stacks.iter_mut().find(|known| known.key() == stack.key()) {
+                    Some(known) => {
+                        known.is_new = stack.is_new;
+                        known.depended_on.clone_from(&stack.depended_on);
+                    }
+                    None if run.changed.contains(&stack.key()) => merged.stacks.push(stack.clone()),
+                    None => {}
+                }
+            }
+        }
+        (merged_run, merged)
+    }
+
+    /// Returns a line for each attempt, with its time, its person and its commit.
+    pub fn notices(&self) -> Vec<String> {
+        let notice = |(position, (run, summary)): (usize, &ReadRun<'_>)| {
+            let noun = if position == 0 { "run" } else { "incomplete run" };
+            let mut parts = vec![format!("this undoes the {noun} `{}` of {}", run.name, format_time(run.at))];
+
+            for (label, claim) in [("by", &summary.claims.started_by), ("commit", &summary.claims.commit)] {
+                parts.extend((!claim.is_empty()).then(|| format!("{label} {}", one_line(claim))));
+            }
+            parts.join(", ")
+        };
+        self.all().enumerate().map(notice).collect()
+    }
+
+    /// Returns the first of the earlier attempts that has changed a deployed stack, and has not undone that itself.
+    ///
+    /// # Errors
+    /// Returns the errors of the reader.
+    pub async fn first_still_live<R: LogReader>(
+        &self,
+        log: &Log,
+        reader: &R,
+    ) -> Result<Option<&'l LoggedRun>, R::Error> {
+        for (run, _) in self.earlier.iter().rev() {
+            for (stack, key, _) in entries_of(run, log) {
+                if matches!(key.before, Before::Revision(_))
+                    && !reader.read_entry(stack, key).await?.is_undone
+                {
+                    return Ok(Some(run));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn stacks_of(summary: &DeploySummary) -> BTreeSet<RecordKey> {
+    summary.stacks.iter().map(LoggedStack::key).collect()
+}
+
+/// Returns the entries of a run in all histories, each with its stack and with the entry after it.
+fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<(&'l RecordKey, &'l EntryKey, Option<&'l EntryKey>)> {
+    let point = run.point(true);
+
+    let mut found = Vec::new();
+    for (stack, history) in &log.histories {
+        let mut entries = history.entries.iter().skip_while(|entry| !point.is_of(entry));
+        if let Some(own) = entries.next() {
+            found.push((stack, own, entries.next()));
+        }
+    }
+    found
+}
+
+/// Whether all stacks of a run have published. The histories tell that for a run that has ended before it could note it, and for one
+/// of an earlier version of cdkd. Where they leave a doubt, only the latter counts as complete.
+async fn is_complete<R: LogReader>(
+    run: &LoggedRun,
+    summary: &DeploySummary,
+    log: &Log,
+    reader: &R,
+) -> Result<bool, R::Error> {
+    if log.is_marked_complete(run) {
+        return Ok(true);
+    }
+
+    for stack in summary.stacks.iter().filter(|stack| stack.changes && !run.changed.contains(&stack.key())) {
+        // Without an entry that is older, the history of that time may have been deleted since.
+        let first = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
+        let was_not_reached =
+            first.is_some_and(|first| first.at < run.at || stack.is_new && first.before == Before::New);
+        if was_not_reached || summary.marks_completion {
+            return Ok(false);
+        }
+    }
+
+    for (stack, key, next) in entries_of(run, log) {
+        let afterwards = match next {
+            Some(next) => next.before.clone(),
+            None => present_revision(stack, reader.read_record(stack).await?.as_deref()),
+        };
+        if afterwards != key.before {
+            continue;
+        }
+
+        let stored = reader.read_entry(stack, key).await?;
+        let had_other_revision = stored.entry.revision.map_or(Before::New, Before::Revision) != key.before;
+        if had_other_revision || stored.is_undone || summary.marks_completion {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Returns what the next run would find.
+fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
+    match body.map(|body| Record::parse(body, stack)) {
+        None => Before::New,
+        Some(Err(_)) => Before::Other,
+        Some(Ok(record)) => match record.deploy().and_then(|deploy| deploy.revision) {
+            Some(digest) => Before::Revision(digest),
+            None if record.is_new() => Before::New,
+            None => Before::Other,
+        },
+    }
+}

@@ -1,0 +1,89 @@
+//! A rollback returns to what a complete deploy has left, however many attempts have followed.
+
+use cdkd_e2e::{App, PARAMETER, Stack, World, read, setting, world};
+use cdkd_test_support::Json;
+use serde_json::json;
+
+use crate::command::run;
+use crate::lifecycle::resources::table;
+
+/// Returns a table, and a stack that reads its name weakly.
+fn shop(name: &str, key: &str) -> App {
+    let store = format!("{name}Store");
+    let template = json!({ "Resources": { "Orders": table(key) }, "Outputs": { "Name": { "Value": { "Ref": "Orders" } } } });
+
+    let mut last = setting(&json!(format!("{name} by {key}")));
+    last["DependsOn"] = json!("P");
+    let front = json!({ "P": setting(&read(&store, "Name", None)), format!("By{key}"): last });
+    App::from(Stack::new(&store, &template))
+        .stack(Stack::with(&format!("{name}Front"), &front).after(&[&store]))
+}
+
+fn exists(world: &World, table: &str) -> bool {
+    world.aws.api().json(Json::DynamoDb, "DescribeTable", &json!({ "TableName": table })).is_ok()
+}
+
+/// Deploys the shop, and fails twice to give its table another key. Returns the first table and the names of the two runs.
+fn fail_twice(world: &World, name: &str) -> (String, [String; 2]) {
+    world.deploy(shop(name, "id"));
+    let orders = world.physical_id(&format!("{name}Store"), "Orders");
+
+    let runs = ["c0ffee", "decade"].map(|commit| {
+        world.fail(PARAMETER, "CREATE", &format!("{name} by other"));
+        let run =
+            world.deploy_with(shop(name, "other"), json!({ "commit": commit, "startedBy": "pipeline" }));
+        let cause = run.refused("ProvisioningFailed");
+        assert_eq!(cause["hint"].to_string().contains("`cdkdctl rollback`"), commit == "decade", "{cause}");
+        run.name().to_owned()
+    });
+    (orders, runs)
+}
+
+#[test]
+fn a_failed_deploy_is_undone_together_with_its_retry() {
+    let world = world();
+    let (orders, _) = fail_twice(&world, "Retried");
+
+    let plan = run(world.aws.api(), &["rollback", "Retried*", "--dry-run"]).shows("incomplete");
+    assert!(["c0ffee", "decade", "pipeline"].iter().all(|part| plan.contains(part)), "{plan}");
+
+    for _ in 0..2 {
+        run(world.aws.api(), &["rollback", "Retried*", "--yes"]).shows("RetriedStore");
+        assert_eq!(world.held("RetriedFront"), orders);
+        assert!(exists(&world, &orders));
+    }
+}
+
+#[test]
+fn a_rollback_of_the_retry_alone_keeps_the_table_that_it_has_not_created() {
+    let world = world();
+    let (orders, [_, retry]) = fail_twice(&world, "Halfway");
+
+    world.run("cdkd-deploy", &json!({ "rollbackTo": format!("{retry}~1") })).output();
+    assert!(exists(&world, &orders));
+}
+
+#[test]
+fn a_fix_is_undone_together_with_the_deploy_that_has_needed_it() {
+    let world = world();
+    let names = ["FixedA", "FixedB", "FixedC"];
+    let deploy = |values: &[&str]| {
+        let mut app = App::default();
+        for (position, value) in values.iter().enumerate() {
+            app = app.stack(
+                Stack::with(names[position], &json!({ "P": setting(&json!(value)) }))
+                    .after(&names[..position]),
+            );
+        }
+        world.deploy_with(app, json!({ "appName": "fixed" }))
+    };
+
+    deploy(&["good", "good", "good"]).output();
+    world.fail(PARAMETER, "UPDATE", "needs a fix");
+    deploy(&["bad", "needs a fix"]).refused("ProvisioningFailed");
+    deploy(&["bad", "bad", "bad"]).output();
+
+    let plan = world.run("cdkd-plan", &json!({ "rollbackTo": "previous", "appName": "fixed" })).output();
+    world.run("cdkd-deploy", &json!({ "planId": plan["planId"] })).output();
+    assert_eq!(names.map(|name| world.held(name)), ["good"; 3]);
+}
