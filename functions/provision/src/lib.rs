@@ -342,7 +342,7 @@ async fn work(
             let plan = plan::destroy(key, &host.record().borrow(), &task.retained())?;
             let has_proxy =
                 host.record().borrow().proxy().has_any() || host.record().borrow().proxy_keeps_id();
-            let delete = Box::pin(engine.delete_all(plan.deletes));
+            let delete = Box::pin(engine.destroy(plan.deletes));
             if has_proxy && !task.retain_all {
                 Box::pin(host.exports.destroy_with_proxy(delete)).await
             } else {

@@ -62,6 +62,7 @@ impl Sources<'_> {
             config.app.clone_from(&member.app);
             config.depends_on.clone_from(&member.depends_on);
             config.templates.assets.clone_from(&member.assets);
+            config.given_up.clone_from(&member.given_up);
             config.repeated_revision.clone_from(&member.repeated_revision);
             config.expected_revision.clone_from(&member.expected_revision);
             config.restoration.clone_from(&member.restoration);

@@ -22,6 +22,8 @@ pub(crate) struct Member {
     pub app: Option<AppMembership>,
     pub depends_on: BTreeSet<RecordKey>,
     pub assets: AssetRedirections,
+    /// The names of the leftovers that it gives up.
+    pub given_up: Vec<String>,
     /// The digest of its revision, if the run repeats the one that is deployed.
     pub repeated_revision: Option<Digest>,
     /// The revision that its record has named, if no other run may deploy it before this one.
@@ -43,6 +45,7 @@ impl Member {
             app: record.deploy().and_then(|deploy| deploy.app),
             depends_on: dependencies(key, record),
             assets: AssetRedirections::default(),
+            given_up: Vec::new(),
             repeated_revision: None,
             expected_revision: None,
             restored_parameters: None,

@@ -12,11 +12,14 @@ use cdkd_core::assembly::input::{DeployInput, Location, StackValues};
 use cdkd_core::assembly::{AssemblyReader, Request, SelectedStack};
 use cdkd_core::name::{LogicalId, RecordKey, Region};
 use cdkd_core::plan::Recorded;
+use cdkd_core::plan::leftovers::is_called;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
 use cdkd_core::run::planning::followers::deleted_resource;
-use cdkd_core::state::{Record, ResourceLocation};
+use cdkd_core::state::tree::parts;
+use cdkd_core::state::{Record, ResourceLocation, ResourceState};
 use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
 
 use crate::members::{Member, Members};
 use crate::write_assembly;
@@ -29,7 +32,7 @@ pub(crate) struct Kept {
     pub deleted: Option<String>,
     /// Where the resources are whose moves out of the stack are not finished.
     pub departed: Vec<ResourceLocation>,
-    /// The logical ids of the resources that were left out.
+    /// The names of the resources that were left out, or are given up.
     forgotten: Vec<String>,
 }
 
@@ -78,39 +81,38 @@ pub(crate) fn as_selected(
 
 /// Refuses to forget what no template has. Otherwise a mistyped name would have no effect.
 fn check_found(
-    wanted: &[LogicalId],
+    wanted: &[String],
     found: &[String],
     stacks: &BTreeMap<RecordKey, StackDescription>,
 ) -> Result<()> {
     let known = stacks.values().filter_map(|stack| stack.template["Resources"].as_object());
     let known: Vec<&str> = known.flat_map(|resources| resources.keys()).map(String::as_str).collect();
-    let errors = wanted.iter().filter(|id| !found.iter().any(|found| found == id.as_str())).map(|id| {
+    let errors = wanted.iter().filter(|id| !found.contains(id)).map(|id| {
         let message =
-            format!("`{id}` cannot be forgotten, because no template of the stacks has this logical id");
+            format!("`{id}` cannot be forgotten, because no template of the stacks has this logical id, and no pending delete this id");
         let error = Error::new(Code::InvalidInput, message);
         error
-            .hint("`forget` takes logical ids of resources in these stacks")
+            .hint("`cdkdctl resources STACK -v` lists the construct paths and the logical ids")
             .suggest(id.as_str(), known.iter().copied())
     });
     Error::all(errors.collect())
 }
 
 /// Reads the revision of a stack, without the resources to `forget`.
-pub(crate) async fn read_stack(
-    invocation: &Invocation,
-    key: &RecordKey,
-    forget: &[LogicalId],
-) -> Result<Kept> {
+pub(crate) async fn read_stack(invocation: &Invocation, key: &RecordKey, forget: &[String]) -> Result<Kept> {
     let (record, mut revision) = match read_revision(invocation, key).await {
         // The stack is not locked yet, so a deploy may have replaced the revision after the record was read.
         Err(error) if is_lacking(&error) => read_revision(invocation, key).await?,
         read => read?,
     };
-    let member = Member::repeating(key, &record, &revision);
+    let mut member = Member::repeating(key, &record, &revision);
+    member.given_up = leftovers_among(forget, &record, &revision);
+
+    let ids: Vec<LogicalId> = forget.iter().filter_map(|name| name.parse().ok()).collect();
     let known = &Recorded(&record);
-    let mut forgotten = Vec::new();
+    let mut forgotten = member.given_up.clone();
     for (path, template) in &mut revision.templates {
-        forgotten.extend(Forgotten { ids: forget, known, path }.remove_from(template)?);
+        forgotten.extend(Forgotten { ids: &ids, known, path }.remove_from(template)?);
     }
     Ok(Kept {
         stack: revision.description(),
@@ -119,6 +121,23 @@ pub(crate) async fn read_stack(
         departed: record.departures().into_iter().map(|(_, to)| to).collect(),
         forgotten,
     })
+}
+
+/// Returns the names that mean a resource which waits for its delete. A logical id of the revision means the live one.
+fn leftovers_among(names: &[String], record: &Record, revision: &Revision) -> Vec<String> {
+    let has = |template: &Value, logical_id: &str| template["Resources"].get(logical_id).is_some();
+    let is_unwanted = |(id, state): &(&str, &ResourceState)| {
+        let (path, logical_id) = parts(id);
+        state.failed_delete().is_some()
+            || !revision.templates.get(path).is_some_and(|template| has(template, logical_id))
+    };
+    let is_leftover = |name: &&String| {
+        let mut leftovers = record.resources().filter(is_unwanted).chain(record.pending_states());
+        leftovers.any(|(id, state)| is_called(id, state, name))
+            && !revision.templates.values().any(|template| has(template, name))
+    };
+
+    names.iter().filter(is_leftover).cloned().collect()
 }
 
 /// Returns the record with the resource states of nested stacks, and the revision that belongs to it.

@@ -90,6 +90,7 @@ pub(crate) async fn stack(
     }
     stack.routing = invocation.settings.routing(&key, Some(config));
     stack.on_export_change = config.deploy()?.options.on_export_change;
+    stack.only_forgets = config.deploy()?.requests.only_forgets;
     let of_run = config.deploy()?.stack(&key)?;
     stack.adopted.clone_from(&of_run.adopted);
     stack.existing.clone_from(&of_run.existing);

@@ -218,7 +218,7 @@ impl Client {
         let mut found = Endings::default();
         let mut on_record = BTreeSet::new();
         let mut unwanted = BTreeSet::new();
-        let mut replaced = Vec::new();
+        let mut waiting = Vec::new();
         self.each_record(|_, key, body| {
             let Some((record, key)) = key.and_then(|key| Some((Record::parse(body, &key).ok()?, key))) else {
                 return;
@@ -232,12 +232,13 @@ impl Client {
             on_record.extend(record.ids().map(in_tree));
             // A resource that has moved to another stack only leaves the record.
             let pending = record.pending_states().filter(|(_, state)| state.destination().is_none());
-            replaced.extend(pending.map(|(logical_id, _)| in_tree(logical_id)));
+            let stuck = record.resources().filter(|(_, state)| state.failed_delete().is_some());
+            waiting.extend(pending.chain(stuck).map(|(logical_id, _)| in_tree(logical_id)));
             unwanted.extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| in_tree(id)));
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
-        for (key, id) in unwanted.intersection(&on_record).cloned().chain(replaced) {
+        for (key, id) in unwanted.intersection(&on_record).cloned().chain(waiting) {
             found.pending_deletes.entry(key).or_default().insert(id);
         }
         Ok(found)

@@ -73,3 +73,30 @@ pub fn clipped(text: &str, most: usize) -> String {
     }
     text.chars().take(most.saturating_sub(1)).chain(['…']).collect()
 }
+/// What the runners of GitHub and Azure Pipelines take for a command wherever it stands in a line of a log.
+pub const COMMANDS_OF_RUNNERS: [&str; 2] = ["##[", "##vso["];
+
+/// Quotes a text for a shell.
+pub fn quoted(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    if text.contains(is_unprintable) {
+        let escaped = |letter: char| match letter {
+            '\\' | '\'' => format!("\\{letter}"),
+            _ if is_unprintable(letter) || "\n#".contains(letter) => {
+                letter.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect::<Vec<_>>().concat()
+            }
+            _ => letter.to_string(),
+        };
+        return format!("$'{}'", text.chars().map(escaped).collect::<String>());
+    }
+    // Empty quotes keep the runner of a pipeline from reading a command, and leave the value as it is.
+    let text = text.replace('\'', "'\\''");
+    let text = COMMANDS_OF_RUNNERS
+        .iter()
+        .fold(text, |text, marker| text.replace(marker, &marker.replace('[', "''[")));
+    let line = |line: &str| [if line.trim_start().starts_with("::") { "''" } else { "" }, line].concat();
+    format!("'{}'", text.split_inclusive('\n').map(line).collect::<String>())
+}

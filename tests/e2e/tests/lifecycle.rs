@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
+mod leftovers;
 mod like_cloudformation;
 mod outside;
 mod ownership;

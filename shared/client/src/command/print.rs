@@ -1,11 +1,11 @@
 //! The commands of the AWS command line tool that do the same as `cdkdctl`, for the option `--print`.
 
 use cdkd_client::{Client, Machine};
-use cdkd_core::text::is_unprintable;
+pub use cdkd_core::text::quoted;
 use serde_json::Value;
 
 use crate::Output;
-use crate::terminal::{COMMANDS_OF_RUNNERS, Terminal};
+use crate::terminal::Terminal;
 
 /// Prints a command. One of AWS gets the profile as an option, because credentials in the environment would win over
 /// `AWS_PROFILE`.
@@ -31,31 +31,6 @@ pub fn invoke(output: &Output, terminal: &Terminal, function: &str, payload: &Va
         "aws lambda invoke --function-name {function} --cli-binary-format raw-in-base64-out --payload {payload} /dev/stdout"
     );
     command(output, terminal, &line);
-}
-
-/// Quotes a text for a shell.
-pub fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    if text.contains(is_unprintable) {
-        let escaped = |letter: char| match letter {
-            '\\' | '\'' => format!("\\{letter}"),
-            _ if is_unprintable(letter) || "\n#".contains(letter) => {
-                letter.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect::<Vec<_>>().concat()
-            }
-            _ => letter.to_string(),
-        };
-        return format!("$'{}'", text.chars().map(escaped).collect::<String>());
-    }
-    // Empty quotes keep the runner of a pipeline from reading a command, and leave the value as it is.
-    let text = text.replace('\'', "'\\''");
-    let text = COMMANDS_OF_RUNNERS
-        .iter()
-        .fold(text, |text, marker| text.replace(marker, &marker.replace('[', "''[")));
-    let line = |line: &str| [if line.trim_start().starts_with("::") { "''" } else { "" }, line].concat();
-    format!("'{}'", text.split_inclusive('\n').map(line).collect::<String>())
 }
 
 #[cfg(test)]

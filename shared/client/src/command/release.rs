@@ -19,7 +19,7 @@ use crate::account::connect;
 use crate::adopt::{Confirmation, plan_and_run};
 use crate::app::AppOptions;
 use crate::follow::follow;
-use crate::select::{self, logical_ids, resources_of};
+use crate::select::{self, resources_of};
 use crate::terminal::Terminal;
 use crate::{Output, saved_plans, show};
 
@@ -31,8 +31,9 @@ pub struct Release {
     /// The region of the stacks; defaults to the region of the installation
     #[arg(long)]
     region: Option<String>,
-    /// Stops managing only this resource, which stays in AWS, and returns nothing to CloudFormation
-    #[arg(long = "resource", value_name = "PATH | LOGICAL_ID")]
+    /// Stops managing only this resource, which stays in AWS, and returns nothing to CloudFormation. A physical id gives up
+    /// a resource that waits for its delete
+    #[arg(long = "resource", value_name = "PATH | LOGICAL_ID | ID")]
     resources: Vec<String>,
     /// Releases the stacks even if other cdkd stacks import from them. Those import from CloudFormation afterwards
     #[arg(long, conflicts_with = "resources")]
@@ -174,11 +175,16 @@ impl Release {
                     .hint("name both, or give one of them another id first"));
             }
         }
+        // A physical id may have slashes too.
+        let id_of = |name: &String| {
+            let found = deployed.iter().find(|resource| resource.path.as_ref() == Some(name));
+            found.map_or(name.as_str(), |resource| parts(&resource.logical_id).1).to_owned()
+        };
         let input = StartDeploy {
             redeploy: true,
             stacks: self.stacks.clone(),
             region: self.region.clone(),
-            forget: logical_ids(&self.resources, &deployed)?,
+            forget: self.resources.iter().map(id_of).collect(),
             options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
+use cdkd_core::text::COMMANDS_OF_RUNNERS;
 use cdkd_core::text::{between_words, escape, is_unprintable};
 use console::{Term, truncate_str};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -332,9 +333,6 @@ impl Terminal {
         Ok(is_confirmed)
     }
 }
-
-/// What the runners of GitHub and Azure Pipelines take for a command wherever it stands in a line of a log.
-pub const COMMANDS_OF_RUNNERS: [&str; 2] = ["##[", "##vso["];
 
 /// Escapes what the runner of a pipeline would take for a command, such as `::error::` at the start of a line.
 fn without_commands(text: &str) -> String {

@@ -38,7 +38,7 @@ pub struct DeployInput {
     /// The physical ids of existing resources that become part of the stacks, by their logical ids.
     pub existing: StackValues,
     /// The logical ids of resources that leave the record but stay in AWS, if the last deploy is repeated.
-    pub forget: Vec<LogicalId>,
+    pub forget: Vec<String>,
     pub moves: MoveResources,
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     pub keep_owners: bool,
@@ -217,7 +217,7 @@ impl DeployInput {
                 Some(Adoption::Resources(ids)) => StackValues::read("adopt", ids)?,
                 _ => StackValues::default(),
             },
-            forget: logical_ids(form, "forget", &given.forget)?,
+            forget: given.forget.clone(),
             moves: given.move_resources.clone().unwrap_or_default(),
             keep_owners,
             texts,

@@ -18,13 +18,7 @@ impl Engine<'_> {
     }
 
     pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
-        let recorded = |step: &Step| {
-            Some(RecordedResource {
-                is_pending: step.id != step.logical_id,
-                ..RecordedResource::live(&step.logical_id, step.before.as_ref()?)
-            })
-        };
-        self.to_delete.replace(steps.filter_map(recorded).collect());
+        self.to_delete.replace(steps.filter_map(RecordedResource::of_delete).collect());
     }
 
     /// Notes the resources that a rollback deletes: those that the run has created, and that no policy retains.

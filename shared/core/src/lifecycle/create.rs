@@ -6,7 +6,7 @@ use super::apply::Deploy;
 use super::engine::{Engine, RecordedResource, finish, put};
 use super::stages::served_stage;
 use super::target::Target;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::json::strings;
 use crate::plan::identity::{self, Described, ResourceIdentity};
@@ -202,24 +202,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let provider = self.provider_for(&request, None);
         let wanted = Described::of(&request.type_name, request.placeholders.stored(&request.body));
-        // The remnant of a failed create may have the name that this create needs, so it is deleted first.
-        for left in self
-            .waiting()
-            .iter()
-            .filter(|recorded| recorded.remnant().is_some() && plan::is_deleted(&recorded.state))
-        {
-            let is_in_the_way = match &wanted {
-                Some(wanted) => {
-                    identity::identities(&left.logical_id, &left.state).contains(&wanted.identity)
-                }
-                None => {
-                    left.logical_id == request.logical_id && left.state.resource_type() == request.type_name
-                }
-            };
-            if is_in_the_way {
-                finish!(self.throw_away(left).await?);
-            }
-        }
+        finish!(Box::pin(self.make_room(&request, wanted.as_ref())).await?);
         if !provider.is_opaque()
             && let Some(wanted) = wanted
         {
@@ -246,6 +229,32 @@ impl Engine<'_> {
         }
         let is_whole = request.part.is_empty();
         self.call(request, is_whole.then_some(state)).await
+    }
+
+    /// Deletes the remnants of failed creates that may have the name which a create needs.
+    async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
+        let is_in_the_way = |left: &RecordedResource| match wanted {
+            Some(wanted) => identity::identities(&left.logical_id, &left.state).contains(&wanted.identity),
+            None => left.logical_id == request.logical_id && left.state.resource_type() == request.type_name,
+        };
+        let mut remnants = self.waiting();
+        remnants
+            .retain(|left| left.remnant().is_some() && plan::is_deleted(&left.state) && is_in_the_way(left));
+
+        for left in remnants {
+            match self.throw_away(&left).await {
+                Err(error)
+                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&left.logical_id) =>
+                {
+                    // Without a name in common, it can wait for the clean-up.
+                    if wanted.is_some() {
+                        return Err(error.hint("an earlier deploy has left it under this name: delete it yourself, or choose another name"));
+                    }
+                }
+                end => finish!(end?),
+            }
+        }
+        Ok(End::Done)
     }
 
     /// Returns the generated ids of those dependencies of a resource that an earlier run has created, if the stack has never

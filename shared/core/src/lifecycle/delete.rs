@@ -22,6 +22,14 @@ use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
 
 impl RecordedResource {
+    /// Returns the resource that a step of a clean-up is about.
+    pub fn of_delete(step: &Step) -> Option<Self> {
+        Some(Self {
+            is_pending: step.id != step.logical_id,
+            ..Self::live(&step.logical_id, step.before.as_ref()?)
+        })
+    }
+
     /// Returns what is known of a resource that no deploy has ever put to use.
     pub fn remnant(&self) -> Option<Remnant> {
         if self.is_pending { Remnant::of(&self.state) } else { None }
@@ -32,11 +40,9 @@ impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let id = step.logical_id.as_str();
-        let Some(state) = &step.before else {
-            return Ok(StepEnd::Unchanged);
-        };
+        let Some(planned) = RecordedResource::of_delete(step) else { return Ok(StepEnd::Unchanged) };
+        let state = &planned.state;
         finish!(self.recover_calls(id, true).await?);
-        let planned = RecordedResource { is_pending: step.id != id, ..RecordedResource::live(id, state) };
         let Some(_locked) = self.take(&concerned(id, state)).await? else {
             return Ok(StepEnd::Later);
         };
@@ -74,12 +80,14 @@ impl Engine<'_> {
                 self.host.log_failure(&left.logical_id, &error);
                 self.log.warn(&left.logical_id, error.message().to_owned());
                 self.undeletable.borrow_mut().insert(left.logical_id.clone());
-                if let Some(mut left) = self
-                    .current(left)
-                    .filter(|recorded| !choose(Subject::Existing(&recorded.state)).is_opaque())
-                {
-                    // Until a later run comes to it, somebody else may take its name.
-                    left.state.set_doubtful(true);
+                if let Some(mut left) = self.current(left) {
+                    if !choose(Subject::Existing(&left.state)).is_opaque() {
+                        // Until a later run comes to it, somebody else may take its name.
+                        left.state.set_doubtful(true);
+                    }
+                    if left.state.failed_delete().is_none() {
+                        left.state.set_failed_delete(Some(&self.settings.budget.nonce));
+                    }
                     self.change(left.becomes(left.state.clone())).await?;
                 }
                 Ok(None)

@@ -14,6 +14,7 @@ mod early;
 mod engine;
 mod host;
 mod imports;
+mod leftovers;
 mod masked;
 mod moves;
 mod neighbours;

@@ -218,14 +218,23 @@ impl Engine<'_> {
         Ok(end)
     }
 
-    /// Carries out the steps of a clean-up or a destroy.
-    pub async fn delete_all(&self, deletes: Vec<Step>) -> Result<Worked> {
+    /// Carries out the steps of a destroy.
+    pub async fn destroy(&self, deletes: Vec<Step>) -> Result<Worked> {
+        self.delete_all(deletes, async |step| self.delete_or_give_up(step).await).await
+    }
+
+    /// Lets `delete` carry out the steps of a clean-up or a destroy, dependents first.
+    pub(super) async fn delete_all(
+        &self,
+        deletes: Vec<Step>,
+        delete: impl AsyncFn(&Step) -> Result<StepEnd>,
+    ) -> Result<Worked> {
         let plan = Plan { deletes, ..Plan::new(self.key()) };
         self.retry_deletes_while_in_use(&plan.deletes).await?;
         self.expect_deletes(&plan.deletes);
         self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
-        let end = self.run(OtherSteps::GoOn, steps, async |id| self.delete(plan.step(id)?).await).await?;
+        let end = self.run(OtherSteps::GoOn, steps, async |id| delete(plan.step(id)?).await).await?;
         Ok(Worked::by(end, plan.deletes.len()))
     }
 

@@ -108,6 +108,7 @@ impl Engine<'_> {
         let deletes = || {
             let mut deletes = plan::deletes_in(tree, &self.record())?;
             retirement::keep_as_planned(&mut deletes, plan);
+            plan.spared_leftovers.apply(&mut deletes);
             if let Some(restoration) = options.restoration {
                 restoration.spare(&mut deletes);
             }
@@ -126,7 +127,8 @@ impl Engine<'_> {
         if Box::pin(self.take_stages_from_retained(&steps)).await? == End::Later {
             return Ok(Worked::More { deletes: 0 });
         }
-        let worked = self.delete_all(steps).await;
+        let delete = async |step: &Step| self.delete_or_postpone(step).await;
+        let worked = self.delete_all(steps, &delete).await;
         // If a delete fails, the others have still been made.
         let has_ended = worked
             .as_ref()
@@ -140,7 +142,7 @@ impl Engine<'_> {
             return Ok(worked);
         }
         match self.renew_snapshots(tree, plan, options).await? {
-            End::Done => self.delete_all(deletes()?).await,
+            End::Done => self.delete_all(deletes()?, &delete).await,
             End::Later => Ok(Worked::More { deletes: 0 }),
         }
     }

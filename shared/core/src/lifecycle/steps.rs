@@ -25,7 +25,7 @@ pub(super) enum StepEnd {
     /// It uses an attribute that AWS does not return yet, because the resource is still being created. It
     /// starts again after that.
     TooEarly,
-    /// It is an early create, and waits for the turn of its stack. So does all that needs it.
+    /// It is an early create that waits for the turn of its stack, or a delete that waits for the next run. So does all that needs it.
     Postponed,
     /// There was nothing to do.
     Unchanged,
@@ -77,6 +77,7 @@ impl Engine<'_> {
         let failed_earlier = self.log.failed.borrow().len();
         let mut errors: Vec<Error> = Vec::new();
         let mut is_later = false;
+        let mut has_postponed = false;
         loop {
             if self.is_late() {
                 schedule.borrow_mut().stop();
@@ -98,6 +99,7 @@ impl Engine<'_> {
                 }
             };
             let Some((id, outcome)) = ended else { break };
+            has_postponed |= matches!(outcome, Ok(StepEnd::Postponed));
             let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)));
             if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Later | StepEnd::Postponed))
                 && self.log.has_warning(&id)
@@ -136,6 +138,10 @@ impl Engine<'_> {
             // The next invocation tries the failed steps again, so they have not failed yet.
             self.log.failed.borrow_mut().truncate(failed_earlier);
         }
-        Ok(if schedule.borrow().is_done() { End::Done } else { End::Later })
+        Ok(if schedule.borrow().is_done() || has_postponed && !is_interrupted {
+            End::Done
+        } else {
+            End::Later
+        })
     }
 }

@@ -132,6 +132,7 @@ impl<'a> Target<'a> {
     pub fn noted(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
         state.cancel_departure();
+        state.set_failed_delete(None);
         state.set_dependencies(&self.dependencies);
         state.set_deletion_policy(self.deletion_policy);
         state.set_update_replace_policy(self.update_replace_policy);

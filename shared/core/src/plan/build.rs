@@ -489,9 +489,10 @@ impl Planner<'_> {
     }
 }
 
-/// Whether the dependencies or policies on record differ from those in the template.
+/// Whether the dependencies or policies on record differ from those in the template, or the record has the resource as a leftover.
 pub fn differs_on_record(state: &ResourceState, resource: &Resource, needs: &[String]) -> bool {
     !state.dependency_ids().eq(needs.iter().map(String::as_str))
         || state.deletion_policy() != resource.deletion_policy
         || state.update_replace_policy() != resource.update_replace_policy
+        || state.failed_delete().is_some()
 }

@@ -12,6 +12,7 @@ mod diff;
 mod early;
 mod echoes;
 pub mod identity;
+pub mod leftovers;
 pub mod live;
 pub mod losses;
 pub mod masked;
@@ -251,6 +252,7 @@ pub struct Plan {
     pub retired: RetiredExports,
     /// The resources that a rollback has retained, and that steps take back instead of creating them.
     pub undone_creates: undone_creates::UndoneCreates,
+    pub spared_leftovers: leftovers::SparedLeftovers,
     /// Whether a stack before this one may just have changed permissions (requirement P25).
     pub follows_permissions: bool,
     /// Whether the deletes wait for the stacks that read from this one or depend on it (requirement G13).
@@ -286,6 +288,7 @@ impl Plan {
             proxy: None,
             retired: RetiredExports::new(),
             undone_creates: BTreeMap::new(),
+            spared_leftovers: leftovers::SparedLeftovers::default(),
             follows_permissions: false,
             awaits_dependents: false,
             offers: None,

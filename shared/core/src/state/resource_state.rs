@@ -249,6 +249,15 @@ impl ResourceState {
         self.own().attempted.get()?.undo.as_str()
     }
 
+    /// Returns the nonce of the first deploy that has failed to delete the resource.
+    pub fn failed_delete(&self) -> Option<&str> {
+        self.own().failed_delete.as_str()
+    }
+
+    pub fn set_failed_delete(&mut self, nonce: Option<&str>) {
+        self.change_own(|own| own.failed_delete.set(nonce.map(str::to_owned)));
+    }
+
     /// Whether AWS may have other properties than those on record.
     pub fn may_deviate(&self) -> bool {
         self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()

@@ -6,6 +6,7 @@ use super::names::Names;
 use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::plan::companions::works_on;
+use crate::plan::leftovers::release_command;
 use crate::plan::losses::{breaks_protection, is_left_to_aws, loses_data, undoes_move};
 use crate::plan::{Operation, Step};
 use crate::resource_types::{companion, holds_data_of_app};
@@ -144,6 +145,10 @@ impl RunPlan<'_> {
             "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise "
         } else {
             ""
+        };
+        let keep = match step.before.as_ref().filter(|state| !is_destroy && state.failed_delete().is_some()) {
+            Some(leftover) => format!("leave it in AWS with `{}`, or ", release_command(key, leftover)),
+            None => keep.to_owned(),
         };
         Error::new(Code::DataLossRefused, message)
             .hint(format!("{keep}allow the loss with `{flags}`"))

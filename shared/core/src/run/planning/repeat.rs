@@ -4,7 +4,8 @@
 use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::{Operation, Step};
+use crate::plan::leftovers::{SparedLeftovers, stuck};
+use crate::plan::{Operation, Plan, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
 use crate::run::plan::StackReason;
@@ -44,6 +45,17 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
+    /// Takes the leftovers out of the plan of a run that is not meant to delete them.
+    pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
+        let given_up = &self.stack.inputs.config.given_up;
+        if !given_up.is_empty() {
+            plan.spared_leftovers = SparedLeftovers::all(&plan.deletes, &self.record, given_up);
+        } else if self.only_forgets {
+            plan.spared_leftovers = SparedLeftovers::only_stuck(&plan.deletes);
+        }
+        plan.spared_leftovers.apply(&mut plan.deletes);
+    }
+
     /// Refuses a repeat that would remove what a later deploy has created before it failed, or what an SSM parameter has
     /// switched off. The owners of the stack have to decide that. What the deploy of the revision was about to delete may go.
     ///
@@ -66,12 +78,14 @@ impl UnplannedStack {
             // Other values of parameters may make conditions false.
             is_forgotten || !config.parameters.run.is_empty() || config.parameters.ignores_previous
         };
+        let stuck = stuck(&planned.plan.deletes);
         let is_unknown = |step: &&Step| {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
                 && step.id == step.logical_id
                 && !deploy.left_over.contains(&step.id)
+                && !stuck.contains(&step.id)
                 && !is_asked_for(step)
         };
         let Some(step) = planned.plan.deletes.iter().find(is_unknown) else { return Ok(()) };

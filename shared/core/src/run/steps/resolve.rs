@@ -12,6 +12,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
+use crate::plan::leftovers::SparedLeftovers;
 use crate::plan::masked_responses::RestoredResponses;
 use crate::plan::undone_creates::UndoneCreates;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
@@ -74,6 +75,8 @@ pub struct PlanDocument {
     pub retired: RetiredExports,
     #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
     pub undone_creates: UndoneCreates,
+    #[serde(default, rename = "sparedLeftovers", skip_serializing_if = "crate::input::options::is_default")]
+    pub spared_leftovers: SparedLeftovers,
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
@@ -129,6 +132,7 @@ impl PlanDocument {
             inferred: plan.inferred,
             restored_responses: plan.restored_responses,
             undone_creates: plan.undone_creates,
+            spared_leftovers: plan.spared_leftovers,
             moved: plan.moved,
             proxy: plan.proxy,
             retired: plan.retired,
@@ -171,6 +175,7 @@ impl PlanDocument {
             inferred: self.inferred,
             restored_responses: self.restored_responses,
             undone_creates: self.undone_creates,
+            spared_leftovers: self.spared_leftovers,
             moved: self.moved,
             proxy: self.proxy,
             retired: self.retired,
@@ -295,6 +300,8 @@ pub struct UnplannedStack {
     pub existing: IndexMap<String, String>,
     /// The ids of the resources to replace although they have not changed.
     pub recreate: Vec<String>,
+    /// Whether the run is only to forget resources.
+    pub only_forgets: bool,
     /// The exports to retire, or to keep retired, each with the stacks that import it.
     pub retire: BTreeMap<String, Vec<String>>,
     /// When the run has locked its stacks, in milliseconds since 1970.
@@ -335,6 +342,7 @@ impl UnplannedStack {
             adopted: None,
             existing: IndexMap::new(),
             recreate: Vec::new(),
+            only_forgets: false,
             retire: BTreeMap::new(),
             begun_at: 0,
             open_calls: BTreeSet::new(),
@@ -507,6 +515,7 @@ impl UnplannedStack {
         self.check_retired_imports(imported)?;
         plan.inferred = self.inferred_origins();
         self.keep_retired(&tree, &mut plan)?;
+        self.spare_leftovers(&mut plan);
         Exposure::of(self.records().map(|(_, record)| record))
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
         // Only a scan can tell that nobody needs an earlier value any more.

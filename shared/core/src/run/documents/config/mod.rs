@@ -153,6 +153,8 @@ pub struct StackConfig {
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
     pub existing: IndexMap<String, String>,
+    /// The physical or logical ids of the [leftovers](crate::plan::leftovers) that the stack gives up.
+    pub given_up: Vec<String>,
     /// The digest of the revision that the run [repeats](crate::run::planning::repeat), unless the stack comes from an app.
     pub repeated_revision: Option<Digest>,
     /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
@@ -383,6 +385,7 @@ impl StackConfig {
             depends_on: BTreeSet::new(),
             adopted: None,
             existing: IndexMap::new(),
+            given_up: Vec::new(),
             repeated_revision: None,
             expected_revision: None,
             restoration: None,

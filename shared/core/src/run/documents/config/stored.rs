@@ -178,6 +178,8 @@ pub(super) struct StoredStack {
     adopted: Option<AdoptedStack>,
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     existing: IndexMap<String, String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    given_up: Vec<String>,
     repeated_revision: Option<Digest>,
     restoration: Option<Restoration>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -240,6 +242,7 @@ impl From<StoredStack> for StackConfig {
             depends_on: stored.depends_on,
             adopted: stored.adopted,
             existing: stored.existing,
+            given_up: stored.given_up,
             repeated_revision: stored.repeated_revision,
             restoration: stored.restoration,
             expected_revision: stored.ownership.expected_revision,
@@ -266,6 +269,7 @@ impl From<StackConfig> for StoredStack {
             templates: config.templates,
             adopted: config.adopted,
             existing: config.existing,
+            given_up: config.given_up,
             repeated_revision: config.repeated_revision,
             restoration: config.restoration,
             follows: config.reason == StackReason::Follower,

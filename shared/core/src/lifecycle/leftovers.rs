@@ -1,0 +1,81 @@
+//! Keeps a delete that fails again and again from blocking its stack. Only its first failure fails a deploy.
+
+use super::engine::{Engine, RecordedResource, concerned};
+use super::steps::StepEnd;
+use crate::error::{Code, Error, Result};
+use crate::plan::Step;
+use crate::plan::leftovers::release_command;
+use crate::template::DeletionPolicy;
+
+impl Engine<'_> {
+    /// Carries out a step of the clean-up of a deploy.
+    pub(super) async fn delete_or_postpone(&self, step: &Step) -> Result<StepEnd> {
+        let error = match self.delete(step).await {
+            Err(error) => error,
+            end => return end,
+        };
+        let Some(left) = self.left_by(step, &error) else { return Err(error) };
+
+        if left.state.failed_delete().is_none_or(|nonce| nonce == self.settings.budget.nonce) {
+            self.note_failed_delete(&left).await?;
+            return Err(error.hint(self.hint_of_leftover(&left)));
+        }
+        self.log.warn(&left.logical_id, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
+        Ok(StepEnd::Postponed)
+    }
+
+    /// Carries out a step of a destroy. What a deploy could not delete either stays in AWS.
+    pub(super) async fn delete_or_give_up(&self, step: &Step) -> Result<StepEnd> {
+        let error = match self.delete(step).await {
+            Err(error) => error,
+            end => return end,
+        };
+        let Some(left) = self.left_by(step, &error).filter(|left| left.state.failed_delete().is_some())
+        else {
+            return Err(error);
+        };
+
+        let Some(_locked) = self.take(&concerned(&left.logical_id, &left.state)).await? else {
+            return Ok(StepEnd::Later);
+        };
+        self.abandon(&left, &error).await
+    }
+
+    /// Takes a resource off the record whose delete has failed, and names it.
+    async fn abandon(&self, left: &RecordedResource, error: &Error) -> Result<StepEnd> {
+        for physical in self.physical_resources(&left.logical_id, &left.state) {
+            self.warn_that_it_stays(
+                left,
+                &physical,
+                &format!("its delete keeps failing: {}", error.message()),
+            );
+        }
+        self.dispose(left, DeletionPolicy::Retain).await
+    }
+
+    /// Returns the resource of a step if AWS or a handler has refused to delete it.
+    pub(super) fn left_by(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
+        let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.logical_id);
+        self.current(&RecordedResource::of_delete(step)?).filter(|_| is_refused)
+    }
+
+    pub(super) async fn note_failed_delete(&self, left: &RecordedResource) -> Result<()> {
+        if left.state.failed_delete().is_some() {
+            return Ok(());
+        }
+
+        let mut state = left.state.clone();
+        state.set_failed_delete(Some(&self.settings.budget.nonce));
+        self.change(left.becomes(state)).await.map(drop)
+    }
+
+    pub(super) fn hint_of_leftover(&self, left: &RecordedResource) -> String {
+        let again = "its delete stays pending: later deploys try again, and only warn";
+
+        // A release needs a revision.
+        if self.record().deploy().is_none_or(|deploy| deploy.revision.is_none()) {
+            return again.to_owned();
+        }
+        format!("{again}; to leave it in AWS, run `{}`", release_command(self.key(), &left.state))
+    }
+}

@@ -1,0 +1,94 @@
+//! A leftover is a resource that an earlier deploy was to delete, and that is still on record. It must never block its stack.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::restoration::identity_of;
+use super::{Operation, Step};
+use crate::name::RecordKey;
+use crate::schedule::reachable;
+use crate::state::tree::parts;
+use crate::state::{Record, ResourceState};
+use crate::template::DeletionPolicy;
+use crate::text::quoted;
+
+/// The leftovers that a run does not try to delete, because it was asked for something else.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct SparedLeftovers {
+    /// These stay on record for the next deploy.
+    postponed: BTreeSet<String>,
+    /// These leave the record, and stay in AWS.
+    given_up: BTreeSet<String>,
+}
+
+impl SparedLeftovers {
+    /// Spares all leftovers among the deletes of a plan, and gives up those with one of the `names`.
+    pub fn all(deletes: &[Step], record: &Record, names: &[String]) -> Self {
+        let unwanted = record.deploy().unwrap_or_default().left_over;
+        let stuck = stuck(deletes);
+
+        let mut spared = Self::default();
+        for step in deletes.iter().filter(|step| !step.lets_go()) {
+            let Some(state) = &step.before else { continue };
+            if names.iter().any(|name| is_called(&step.logical_id, state, name)) {
+                spared.given_up.insert(key_of(step));
+            } else if step.id != step.logical_id || unwanted.contains(&step.id) || stuck.contains(&step.id) {
+                spared.postponed.insert(key_of(step));
+            }
+        }
+        spared
+    }
+
+    /// Spares only the deletes that are [`stuck`].
+    pub fn only_stuck(deletes: &[Step]) -> Self {
+        let stuck = stuck(deletes);
+        let steps =
+            deletes.iter().filter(|step| step.operation == Operation::Delete && stuck.contains(&step.id));
+        Self { postponed: steps.map(key_of).collect(), ..Self::default() }
+    }
+
+    pub fn apply(&self, deletes: &mut Vec<Step>) {
+        if *self == Self::default() {
+            return;
+        }
+
+        deletes.retain(|step| !self.postponed.contains(&key_of(step)));
+        for step in deletes.iter_mut().filter(|step| self.given_up.contains(&key_of(step))) {
+            step.operation = Operation::Retain;
+            step.policy = Some(DeletionPolicy::Retain);
+        }
+    }
+}
+
+/// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.
+fn key_of(step: &Step) -> String {
+    format!("{} {}", step.logical_id, step.before.as_ref().map(identity_of).unwrap_or_default())
+}
+
+/// Whether a name is the physical id or the logical id of a resource.
+pub fn is_called(id: &str, state: &ResourceState, name: &str) -> bool {
+    name == state.physical_id() || name == parts(id).1
+}
+
+/// Returns the ids of the deletes that have failed before, and of those that wait for them.
+pub fn stuck(deletes: &[Step]) -> BTreeSet<String> {
+    let failed = deletes
+        .iter()
+        .filter(|step| step.before.as_ref().is_some_and(|state| state.failed_delete().is_some()));
+    let waiting_for = |id: &String| {
+        deletes.iter().filter(|step| step.needs.contains(id)).map(|step| step.id.clone()).collect()
+    };
+    reachable(failed.map(|step| step.id.clone()), waiting_for).into_iter().collect()
+}
+
+/// Returns the command with which a stack gives up a leftover.
+pub fn release_command(key: &RecordKey, state: &ResourceState) -> String {
+    format!(
+        "cdkdctl release {} --region {} --resource {}",
+        key.stack,
+        key.region,
+        quoted(state.physical_id())
+    )
+}

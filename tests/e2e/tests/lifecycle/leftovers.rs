@@ -1,0 +1,72 @@
+//! A delete that keeps failing blocks nothing.
+
+use cdkd_e2e::{Handler, Stack, World, setting, success, world};
+use serde_json::{Value, json};
+
+use super::resources::resource;
+use crate::command::run;
+
+fn bucket(stack: &str, name: &str, value: &str) -> Stack {
+    let bucket = resource("AWS::S3::Bucket", &json!({ "BucketName": name }));
+    Stack::with(stack, &json!({ "Files": bucket, "P": setting(&json!(value)) }))
+}
+
+/// Replaces a bucket that has an object, and returns the error of that deploy.
+fn replace_full_bucket(world: &World, stack: &str, [old, new]: [&str; 2]) -> Value {
+    world.deploy(bucket(stack, old, "1"));
+    world.aws.api().put_object(old, "order", b"kept").unwrap();
+    world.try_deploy(bucket(stack, new, "1")).refused("ProvisioningFailed")
+}
+
+#[test]
+fn later_deploys_only_warn_until_the_leftover_is_released() {
+    let world = world();
+    let api = world.aws.api();
+    let command = "release Leftover --region us-east-1 --resource leftover-old";
+
+    let cause = replace_full_bucket(&world, "Leftover", ["leftover-old", "leftover-new"]);
+    assert!(cause["hint"].to_string().contains(command), "{cause}");
+
+    let output = world.deploy(bucket("Leftover", "leftover-new", "2")).output();
+    assert!(output["warnings"].to_string().contains(command), "{output}");
+    assert_eq!(world.held("Leftover"), "2");
+    run(api, &["status", "--json"]).shows("Files");
+
+    run(api, &command.split(' ').chain(["--yes"]).collect::<Vec<_>>()).shows("Leftover");
+    assert_eq!(world.deploy(bucket("Leftover", "leftover-new", "2")).word(), "unchanged");
+
+    world.destroy("Leftover");
+    assert!(api.list_objects("leftover-new", "").is_err());
+    assert_eq!(api.list_objects("leftover-old", "").unwrap(), ["order"]);
+}
+
+#[test]
+fn a_destroy_names_a_leftover_and_ends() {
+    let world = world();
+    replace_full_bucket(&world, "LeftBehind", ["left-behind-old", "left-behind-new"]);
+
+    let output = world.destroy("LeftBehind").output();
+    assert!(output["warnings"].to_string().contains("`left-behind-old` of `Files` stays in AWS"), "{output}");
+    assert_eq!(world.aws.api().list_objects("left-behind-old", "").unwrap(), ["order"]);
+}
+
+#[test]
+fn the_corrected_app_deploys_although_a_handler_refuses_to_delete_its_failed_create() {
+    let world = world();
+    let handler = Handler::new(&world, "refuses-remnants", |event| {
+        let name = event["ResourceProperties"]["Name"].as_str()?;
+        let status = if name == "wrong" { "FAILED" } else { "SUCCESS" };
+        Some(success(event, name, &json!({ "Status": status, "Reason": "not this one" })))
+    });
+    let app = |name: &str| {
+        let hook = resource("Custom::Hook", &json!({ "ServiceToken": handler.token, "Name": name }));
+        Stack::with("Corrected", &json!({ "Hook": hook }))
+    };
+
+    world.try_deploy(app("wrong")).refused("ProvisioningFailed");
+    world.deploy(app("right"));
+    assert_eq!(handler.take().iter().filter(|request| request.starts_with("Create")).count(), 2);
+
+    world.deploy(app("right"));
+    assert_eq!(handler.take(), ["Delete wrong"]);
+}
