@@ -13,7 +13,7 @@ def install() -> None:
                    durations, ec2, ecr, events, exports, expressions, function_logs, functions, guardrails, handler_roles, iam,
                    inactive_functions, invented_types, kms, lambda_versions, lingering, macros, property_values, provisioners, quotas, rds, recent,
                    rest_apis, signatures, rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy,
-                   stepfunctions, stack_outputs, stack_parameters, sts, validation, waits)
+                   stepfunctions, stack_outputs, stack_parameters, sts, update_refusals, validation, waits)
 
     speed.install()
     provisioners.install()
@@ -37,6 +37,7 @@ def install() -> None:
     events.install()
     cloudcontrol.install()
     handler_roles.install()
+    update_refusals.install()
     sts.install()
     cloudformation.install()
     custom_resources.install()
