@@ -172,7 +172,7 @@ steps:
       $isWatched: Stage
       $cleanUpLater or $deletes > 0: Publish
       else: Publish and commit
-  - Rolled back: The stack stays locked, because an alarm would also take its moves back
+  - Rolled back: The stack stays locked, because an alarm finishes its rollback and takes its moves back
     result: {ref: $item.ref, succeeded: false, held: $item.id, error: {Error: $failure.Error, Cause: $shortCause($failure)}}
   - Stage: "Until the alarms have been watched, only the stacks of this run see the new outputs"
     call: save-state stage
@@ -255,8 +255,8 @@ steps:
   on error: {Assign: {error: $firstError, until: 0}, Next: Publish staged stacks}
 - Is the monitoring time over?: Or has the run failed; then its deletes wait for the next one
   choose:
-    $input.undo and $isLarge: {Assign: {phase: undo}, Next: Next wave}
-    $input.undo: {Assign: {phase: undo}, Next: Undo stacks}
+    $input.undo and $isLarge: {Assign: {phase: restore}, Next: Next wave}
+    $input.undo: {Assign: {phase: restore}, Next: Restore stacks}
     $error = null and $input.wait > 0: Wait for alarms
     else: Publish staged stacks
 - Wait for alarms: No function runs meanwhile, and the stacks stay locked
@@ -265,33 +265,50 @@ steps:
   Output: {}
   Next: Watch alarms
 
-- Undo stacks: Rolls the staged stacks back, consumers first; they stay locked
+- Restore stacks: Makes the earlier version live in all stacks, producers first, before anything is deleted
+  Items: $stacksToRestore
+  ItemSelector: $turnToRestore
+  Assign: {stacks: $stacksAfterMap, phase: undo}
+  steps:
+  # Whatever fails here is tried again by `Undo`.
+  - on error: Restored
+  - May it be restored?: Its producers come first
+    choose:
+      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait until producers are restored}
+      else: Restore
+    Assign: {item: $input}
+  - Wait until producers are restored: {like: Wait for its turn}
+  - Restore: Gives the earlier resources their recorded values
+    call: provision restore
+    until: Is it restored?
+  - Restored: Its consumers may follow
+    result: {ref: $item.ref, succeeded: true}
+    Next: Does any restore wait for it?
+  - Does any restore wait for it?: All paths of a restore end here
+    choose: {$count($item.followers) > 0: Signal the consumers to restore, else: Restore ended}
+  - Signal the consumers to restore: {like: Signal followers}
+  - Restore ended: {like: Stack ended}
+- Undo stacks: Deletes what the run has created, consumers first; the stacks stay locked
   Items: $stacksToUndo
   ItemSelector: $turnToUndo
-  Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]",
-    held: "[$held[$not($ in $applied)], $states.result.held]"}
+  Assign: {stacks: $stacksAfterMap, summaries: "[$summaries, $states.result.row]", held: $heldAfterUndo}
   steps:
   - on error: Abort undo
-  - May it be undone?: Not while a stack that has failed may have its new values
+  - May it be undone?: It deletes nothing while a stack that has failed may use its new resources
     choose:
-      $input.isNeeded = true: {Assign: {item: $input}, Next: Not undone}
-      $count($input.after) > 0: {Assign: {item: $input}, Next: Wait until consumers are undone}
+      $count($input.after) > 0 and $not($input.isNeeded = true): {Assign: {item: $input}, Next: Wait until consumers are undone}
       else: Undo
-    Assign: {item: $input}
-  - Wait until consumers are undone: {like: Wait for its turn}
-  - Are its consumers undone?: Otherwise they may still use what it would delete
-    choose: {$input.go: Undo, else: Not undone}
-  - Not undone: The stack is published, and keeps its old resources too
-    result: {ref: $item.ref, succeeded: false, held: $item.id}
-    Next: Does any undo wait for it?
-  - Undo: Undoes what the journal says, as after a failure
+    Assign: {item: $input, isNeeded: $input.isNeeded = true}
+  - Wait until consumers are undone: {like: Wait for its turn, Assign: {item: $item, isNeeded: $not($states.result.go)}}
+  - Undo: Finishes the rollback, as after a failure
     call: provision undo
+    payload: {run: $run, stack: $item.ref, isNeeded: $isNeeded}
     until: Is it undone?
-  - Undone: Its producers may follow
-    result: {ref: $item.ref, succeeded: true, held: $item.id}
+  - Undone: Its producers may follow, unless it has passed their new values on to a stack that has failed
+    result: {ref: $item.ref, succeeded: $not($isNeeded), held: $item.id}
     Next: Does any undo wait for it?
   - Abort undo: {like: Abort stack}
-  - Undo failed: The stacks that this one needs are not undone
+  - Undo failed: The stacks that this one needs delete nothing
     like: Stack failed
     Next: Does any undo wait for it?
   - Does any undo wait for it?: All paths of an undo end here
@@ -361,9 +378,11 @@ steps:
   like: Wave
   steps:
   - Which phase?: Each has its own steps
-    choose: {$phase = 'recover': Recover wave, $phase = 'deploy': Deploy wave, $phase = 'undo': Undo wave, else: Clean up wave}
+    choose: {$phase = 'recover': Recover wave, $phase = 'deploy': Deploy wave, $phase = 'restore': Restore wave,
+      $phase = 'undo': Undo wave, else: Clean up wave}
   - Recover wave: {like: Stacks of a wave, steps of: Recover stacks}
   - Deploy wave: {like: Stacks of a wave, steps of: Deploy stacks}
+  - Restore wave: {like: Stacks of a wave, steps of: Restore stacks}
   - Undo wave: {like: Stacks of a wave, steps of: Undo stacks}
   - Clean up wave: {like: Stacks of a wave, steps of: Clean up stacks}
 

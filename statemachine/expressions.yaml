@@ -82,10 +82,17 @@ turn: "{'phase': $phase, 'followers': $item.followers}"
 # Whether the alarms have yet to be watched, and whether a run that watches them has failed, so that it may delete nothing.
 mustWatch: ($watches and $until = null)
 holdsBack: ($watches and $error != null)
-# After an alarm: the stacks that are staged, each after those that need it. `isNeeded` says that one of these has failed.
-stacksToUndo: "[$reverse([$stacks[id in $held and id in $applied]])]"
+# After an alarm: the stacks that are staged or were interrupted. Each is restored after those that it needs.
+stacksToRestore: "[$stacks[id in $held and $not($exists($lookup(ref.documents, 'undone.json')))]]"
+idsToUndo: "($map($stacksToRestore, function($stack) { $stack.id }))"
+turnToRestore: |
+  ( $ids := [$idsToUndo];
+    {'id': $mapped.id, 'ref': $mapped.ref, 'after': [$mapped.needs[$ in $ids]], 'followers': [$needing[$ in $ids]]} )
+# Then each deletes its new resources after those that need it. `isNeeded` says that one of these has failed.
+stacksToUndo: "[$reverse($stacksToRestore)]"
+heldAfterUndo: "( $ids := [$idsToUndo]; [$held[$not($ in $ids)], $states.result.held] )"
 turnToUndo: |
-  {'id': $mapped.id, 'ref': $mapped.ref, 'after': [$needing[$ in $held and $ in $applied]],
+  {'id': $mapped.id, 'ref': $mapped.ref, 'after': ( $ids := [$idsToUndo]; [$needing[$ in $ids]] ),
    'followers': [$mapped.needs[$ in $held]],
    'isNeeded': $count($summaries[outcome = 'failed' and (stack & '/' & region) in $needing]) > 0}
 # In the clean-up: whether a stack was staged and is published, and its proxy stack has yet to follow.

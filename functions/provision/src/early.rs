@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings, system};
-use cdkd_core::lifecycle::{Engine, Worked};
+use cdkd_core::lifecycle::{Engine, UndoScope, Worked};
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::call::End;
 use cdkd_core::run::documents::config::RunConfig;
@@ -176,16 +176,20 @@ impl Rollback {
             return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
         }
         if self.has_had_turn() {
-            return Box::pin(undo(engine, host, config, stack, error)).await;
+            return Box::pin(undo(engine, host, config, stack, error, UndoScope::Whole)).await;
         }
         let round = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
         // Without a plan, nothing was created. The record has only the nested stacks that the failed step has noted.
         let Some(plan) = round.plan.clone().map(PlanDocument::into_plan) else {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         };
-        Ok(match Box::pin(engine.roll_back(&plan, &options_of(session, config)?, error)).await? {
-            Worked::Failed(error, UnfinishedState::RolledBack) => Worked::Failed(error, self.outcome),
-            worked => worked,
-        })
+        Ok(
+            match Box::pin(engine.roll_back(&plan, &options_of(session, config)?, error, UndoScope::Whole))
+                .await?
+            {
+                Worked::Failed(error, UnfinishedState::RolledBack) => Worked::Failed(error, self.outcome),
+                worked => worked,
+            },
+        )
     }
 }

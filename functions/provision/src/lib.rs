@@ -6,7 +6,8 @@
 //! | `createEarly` | creates passive resources of a new stack before its producers have ended |
 //! | `apply` | creates, updates and replaces resources; if one fails, undoes what this run did |
 //! | `rollBack` | undoes early creates, or a failed apply that had to wait for those of later stacks |
-//! | `undo` | undoes what this run did, because an alarm has gone off |
+//! | `restore` | makes the earlier version live again, because an alarm has gone off |
+//! | `undo` | finishes that rollback, and deletes what this run has created |
 //! | `publishProxy` | gives the proxy stack the new exports before a clean-up that may not take place |
 //! | `cleanUp` | deletes resources that the template no longer has, and those that were replaced |
 //!
@@ -34,7 +35,9 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::{CaughtError, parse_payload, respond};
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
-use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, Settings, StepLog, Worked};
+use cdkd_core::lifecycle::{
+    Adoption, DeployOptions, Engine, Host as _, Settings, StepLog, UndoScope, Worked,
+};
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
@@ -48,7 +51,7 @@ use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
-use cdkd_core::run::steps::watch::{Undone, error_of_stack};
+use cdkd_core::run::steps::watch::{Interrupted, Undone, error_of_stack};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::{Error, Result, plan};
 use serde::{Deserialize, Serialize};
@@ -65,7 +68,7 @@ struct Payload {
     stack: StackRef,
     /// For `rollBack`: the error of the stack, if it has one of its own.
     error: Option<CaughtError>,
-    /// For `rollBack`: whether the resources have to stay for a later stack.
+    /// For `rollBack` and `undo`: whether the resources have to stay for a later stack.
     #[serde(default, rename = "isNeeded")]
     is_needed: bool,
 }
@@ -77,6 +80,7 @@ enum Action {
     CreateEarly,
     Apply,
     RollBack,
+    Restore,
     Undo,
     PublishProxy,
     CleanUp,
@@ -88,7 +92,7 @@ enum Job<'j> {
     CreateEarly(&'j early::Round<'j>),
     Apply,
     RollBack(early::Rollback),
-    Undo,
+    Undo(UndoScope),
     PublishProxy,
     CleanUp,
 }
@@ -131,6 +135,9 @@ impl Response {
                 let error = error.detail("outcome", left.name());
                 Self { error: Some(CaughtError::from(&error)), ..Self::new(Status::Failed, stack) }
             }
+            Worked::Restored(error) => {
+                Self { error: Some(CaughtError::from(&error)), ..Self::new(Status::Done, stack) }
+            }
             Worked::AwaitsConsumers(error) => Self {
                 error: Some(CaughtError::from(&error)),
                 awaits_consumers: true,
@@ -142,7 +149,8 @@ impl Response {
 
 /// Returns `{status, deletes, error?, stack}` for `{action, run, stack}`. See `docs/contracts.md`.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    let hint = "`action` is one of recover, createEarly, apply, rollBack, undo, publishProxy, cleanUp";
+    let hint =
+        "`action` is one of recover, createEarly, apply, rollBack, restore, undo, publishProxy, cleanUp";
     let Payload { action, run, stack, error, is_needed } =
         parse_payload(payload, "provision").map_err(|error| error.hint(hint))?;
     let job = match action {
@@ -152,13 +160,20 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Action::RollBack => {
             Job::RollBack(early::Rollback::new(&stack, error.as_ref().map(CaughtError::explain), is_needed))
         }
-        Action::Undo => Job::Undo,
+        Action::Restore => Job::Undo(UndoScope::Restore),
+        Action::Undo if is_needed => Job::Undo(UndoScope::WithoutDeletes),
+        Action::Undo => Job::Undo(UndoScope::Whole),
         Action::PublishProxy => Job::PublishProxy,
         Action::CleanUp => Job::CleanUp,
     };
-    let (worked, stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
-    let mut response = Response::of(worked, stack);
+    let (worked, mut stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
+
     let documents = invocation.runs.documents(&run);
+    if matches!((&job, &worked), (Job::Apply, Worked::Restored(_))) {
+        stack = documents.write_of(&stack, &Interrupted { execution: run.execution.clone() }).await?;
+    }
+
+    let mut response = Response::of(worked, stack);
     let is_rolled_back = |error: &Error| UnfinishedState::of_error(error) == UnfinishedState::RolledBack;
     // In a run that watches alarms, a rolled-back stack stays locked, so that moves can still be taken back.
     // Its commit reports the error.
@@ -336,7 +351,7 @@ async fn work(
         Job::Apply => Box::pin(apply(engine, host, config, stack)).await,
         Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
         Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
-        Job::Undo => Box::pin(undo(engine, host, config, stack, error_of_stack())).await,
+        Job::Undo(scope) => Box::pin(undo(engine, host, config, stack, error_of_stack(), *scope)).await,
         Job::CleanUp if run.operation == RunOperation::Destroy => {
             let task = config.destroy()?;
             let plan = plan::destroy(key, &host.record().borrow(), &task.retained())?;
@@ -411,10 +426,11 @@ async fn undo(
     config: &RunConfig,
     stack: &StackRef,
     error: Error,
+    scope: UndoScope,
 ) -> Result<Worked> {
     let plan = planned(host, config, stack).await?.plan;
     let options = options_of(host.exports.session, config)?;
-    let worked = Box::pin(engine.roll_back(&plan, &options, error)).await?;
+    let worked = Box::pin(engine.roll_back(&plan, &options, error, scope)).await?;
     if let (Some(proxy), Worked::Failed(_, UnfinishedState::RolledBack)) = (&plan.proxy, &worked) {
         Box::pin(host.exports.restore_proxy(stack, proxy)).await;
     }

@@ -340,3 +340,24 @@ fn a_recreate_that_is_repeated_after_a_stop_does_not_bring_the_first_resource_ba
     assert_eq!(world.deploy_with(app(), recreating(0)).word(), "deployed");
     assert!(!world.queue_lives(&first) && world.queues("AlarmsAgain") == 1);
 }
+
+#[test]
+fn all_stacks_are_restored_although_a_new_bucket_cannot_be_deleted() {
+    let world = world();
+    let alarm = Alarm::create(&world, "full-bucket");
+    let app = |value: &str, mut more: Value| {
+        more["P"] = setting(&json!(value));
+        App::from(Stack::with("FullA", &json!({ "P": more["P"] })))
+            .stack(Stack::with("FullB", &more).after(&["FullA"]))
+    };
+    world.deploy(app("good", json!({})));
+
+    let bucket = json!({ "Files": { "Type": "AWS::S3::Bucket", "Properties": { "BucketName": "full-at-the-alarm" } } });
+    let execution = start_watching(&world, app("bad", bucket), alarm.input(1));
+    world.aws.api().put_object("full-at-the-alarm", "order", b"kept").unwrap();
+    alarm.go_off();
+
+    assert_eq!(world.aws.api().wait(&execution).unwrap().error.as_deref(), Some("AlarmTriggered"));
+    assert_eq!([world.held("FullA"), world.held("FullB")], ["good"; 2]);
+    world.deploy(app("good", json!({})));
+}

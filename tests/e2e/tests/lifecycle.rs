@@ -14,3 +14,4 @@ mod rollback;
 pub(crate) mod runs;
 mod services_of_aws;
 mod success;
+mod undo_order;

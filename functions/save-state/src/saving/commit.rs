@@ -11,7 +11,7 @@ use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::finish::{Ended, Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::publish::{self, Evaluation, importable};
 use cdkd_core::run::steps::resolve::PlanDocument;
-use cdkd_core::run::steps::watch::Undone;
+use cdkd_core::run::steps::watch::{Interrupted, Undone, error_of_stack};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
 use cdkd_core::scrub::inventory::StoredObject;
 use cdkd_core::state::tree::stabilizing_resources;
@@ -103,9 +103,7 @@ pub(crate) async fn evaluate(
 /// Ends the run's part in a stack: saves its revision and record, and unlocks it. One that is undone gets no new revision.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
-    if stack.documents.contains_key(Undone::NAME) {
-        let undone = invocation.runs.documents(&run).read_of::<Undone>(&stack).await?;
-        let error = Error::from_cause(&undone.error);
+    if let Some(error) = cause_of_rollback(invocation, &run, &stack).await? {
         let (summary, stack, _) = Box::pin(abort::end_stack(invocation, &run, stack, error)).await?;
         return Ok(CommitResponse { summary, stack });
     }
@@ -160,6 +158,15 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         other => other?,
     };
     Ok(CommitResponse { summary: ended.summary, stack })
+}
+
+async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Option<Error>> {
+    if !stack.documents.contains_key(Undone::NAME) {
+        return Ok(stack.documents.contains_key(Interrupted::NAME).then(error_of_stack));
+    }
+
+    let undone = invocation.runs.documents(run).read_of::<Undone>(stack).await?;
+    Ok(Some(Error::from_cause(&undone.error)))
 }
 
 /// Returns how the stack has ended, and the revisions and templates that it no longer needs. `listing` has those of the stack itself.

@@ -6,10 +6,8 @@ use super::host::Reach;
 use crate::error::Result;
 use crate::plan::companions::{deleted_target, on_delete, works_on};
 use crate::plan::ownership::Ownership;
-use crate::plan::{Operation, Plan, Step};
+use crate::plan::{Operation, Step};
 use crate::resource_types::OnDelete;
-use crate::state::ResourceState;
-use crate::template::DeletionPolicy;
 
 impl Engine<'_> {
     /// Notes the resources that a clean-up or a destroy deletes.
@@ -19,24 +17,6 @@ impl Engine<'_> {
 
     pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
         self.to_delete.replace(steps.filter_map(RecordedResource::of_delete).collect());
-    }
-
-    /// Notes the resources that a rollback deletes: those that the run has created, and that no policy retains.
-    pub(super) fn expect_rollback(&self, plan: &Plan) {
-        let existed = |state: &ResourceState| {
-            plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(state))
-        };
-        let mut created = Vec::new();
-        for step in plan.applies.iter().filter(|step| step.operation != Operation::Adopt) {
-            let is_retained = |state: &ResourceState| {
-                state.deletion_policy() == Some(DeletionPolicy::Retain)
-                    || self.is_in_retained_stack(plan, &step.id)
-                    || step.before.is_some() && state.update_replace_policy() == Some(DeletionPolicy::Retain)
-            };
-            let state = self.resource(&step.id).filter(|state| !existed(state) && !is_retained(state));
-            created.extend(state.map(|state| RecordedResource::live(&step.id, &state)));
-        }
-        self.to_delete.replace(created);
     }
 
     /// Whether this invocation is going to delete a resource.

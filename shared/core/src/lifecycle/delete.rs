@@ -79,7 +79,6 @@ impl Engine<'_> {
             Err(error) if !is_raised(&error) => {
                 self.host.log_failure(&left.logical_id, &error);
                 self.log.warn(&left.logical_id, error.message().to_owned());
-                self.undeletable.borrow_mut().insert(left.logical_id.clone());
                 if let Some(mut left) = self.current(left) {
                     if !choose(Subject::Existing(&left.state)).is_opaque() {
                         // Until a later run comes to it, somebody else may take its name.

@@ -45,8 +45,8 @@ pub struct Engine<'h> {
     pub(super) permissions_changed: Cell<i64>,
     /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
     pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
-    /// The logical ids whose remnants this invocation has failed to delete.
-    pub(super) undeletable: RefCell<BTreeSet<String>>,
+    /// The steps for which a failed apply does not wait, because its rollback can begin without them.
+    pub(super) dispensable: RefCell<BTreeSet<String>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
     /// The logical ids whose states stand or stood for each physical resource. It is made when it is first
@@ -136,7 +136,7 @@ impl<'h> Engine<'h> {
             // An earlier invocation may have changed some just now.
             permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { 0 }),
             usable: RefCell::default(),
-            undeletable: RefCell::default(),
+            dispensable: RefCell::default(),
             to_delete: RefCell::default(),
             index: RefCell::default(),
             locks: RefCell::default(),

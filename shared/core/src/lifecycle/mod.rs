@@ -37,3 +37,4 @@ pub use host::{Host, Pending, Reach};
 pub use phases::{DeployOptions, Worked};
 pub use recover::needs_recovery;
 pub use step_log::StepLog;
+pub use undo::UndoScope;

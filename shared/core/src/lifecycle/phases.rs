@@ -9,7 +9,8 @@ use super::apply::Deploy;
 use super::engine::Engine;
 use super::offers::Offers;
 use super::steps::StepEnd;
-use crate::error::{Error, Result};
+use super::undo::{Rollback, UndoScope, is_slow_create};
+use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::plan::restoration::Restoration;
 use crate::plan::{self, Plan, Step};
@@ -40,6 +41,8 @@ pub enum Worked {
     Failed(Error, UnfinishedState),
     /// A step has failed, and the rollback has to wait until later stacks have undone their early creates.
     AwaitsConsumers(Error),
+    /// After this alarm, the earlier resources are restored as far as possible. The rest of the rollback waits for the other stacks.
+    Restored(Error),
 }
 
 impl Worked {
@@ -109,7 +112,15 @@ impl Engine<'_> {
         // Nested stacks are put on record before anything is created in them.
         let nested = begin_nested(plan, &self.record());
         self.change(nested).await?;
-        let error = match self.apply_steps(tree, plan, options).await {
+
+        if options.rollback && plan.applies.iter().any(|step| step.before.is_some()) {
+            let slow = plan.applies.iter().filter(|step| is_slow_create(step));
+            self.dispensable.replace(slow.map(|step| step.id.clone()).collect());
+        }
+        let applied = self.apply_steps(tree, plan, options).await;
+        self.dispensable.take();
+
+        let error = match applied {
             Ok(End::Done) => {
                 return Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() });
             }
@@ -132,7 +143,9 @@ impl Engine<'_> {
     /// Rolls the stack back, unless later stacks may have built on it already.
     async fn undo_or_wait(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
         if plan.offers.is_none() || !Safeguard::UndoEarlyCreatesFirst.is_on() {
-            return self.roll_back(plan, options, error).await;
+            let scope =
+                if error.code() == Code::AlarmTriggered { UndoScope::Restore } else { UndoScope::Whole };
+            return self.roll_back(plan, options, error, scope).await;
         }
         self.note_rollback(options, &error).await?;
         Ok(Worked::AwaitsConsumers(error))
@@ -147,13 +160,23 @@ impl Engine<'_> {
     }
 
     /// Undoes what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
-    pub async fn roll_back(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
+    pub async fn roll_back(
+        &self,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+        error: Error,
+        scope: UndoScope,
+    ) -> Result<Worked> {
         let goes_on = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
-        match Box::pin(self.undo(&self.with_respelled_values(plan), goes_on)).await {
-            Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
+
+        let plan = self.with_respelled_values(plan);
+        match Box::pin(Rollback::new(self, &plan, scope).run(goes_on)).await {
             Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
             Err(second) if is_raised(&second) => Err(second),
+            // The rest of the rollback tries again what has failed, and reports it.
+            _ if scope == UndoScope::Restore => Ok(Worked::Restored(error)),
+            Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
             // The first error is the one reported. What could not be undone is on record as it is.
             Err(second) => {
                 Ok(Worked::Failed(error.detail("rollback", second.cause()), UnfinishedState::Failed))

@@ -2,7 +2,7 @@
 //! `result.json` afterwards.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::engine::Engine;
 use crate::run::reports::progress::Progress;
@@ -91,6 +91,12 @@ impl StepLog {
             Some(known) => known.extend(["; ", &warning]),
             None => drop(warnings.insert(logical_id.to_owned(), warning)),
         }
+    }
+
+    /// Whether some steps are running, and all of them are among these.
+    pub(super) fn runs_only(&self, ids: &BTreeSet<String>) -> bool {
+        let running = self.running.borrow();
+        !running.is_empty() && running.keys().all(|id| ids.contains(id))
     }
 
     pub(super) fn has_warning(&self, id: &str) -> bool {

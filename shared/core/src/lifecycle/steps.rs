@@ -100,7 +100,8 @@ impl Engine<'_> {
             };
             let Some((id, outcome)) = ended else { break };
             has_postponed |= matches!(outcome, Ok(StepEnd::Postponed));
-            let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)));
+            let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)))
+                || outcome.is_err() && others == OtherSteps::GoOnRegardless;
             if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Later | StepEnd::Postponed))
                 && self.log.has_warning(&id)
             {
@@ -131,6 +132,9 @@ impl Engine<'_> {
                 }
             }
             schedule.borrow_mut().finish(&id, done);
+            if !errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
+                self.interrupt();
+            }
         }
         let is_interrupted = is_later || schedule.borrow().has_ready();
         error_of_steps(errors, others, is_interrupted)?;

@@ -133,6 +133,7 @@ impl<'a> Target<'a> {
         let mut state = before.clone();
         state.cancel_departure();
         state.set_failed_delete(None);
+        state.change_own(|own| own.undone_by.set(None));
         state.set_dependencies(&self.dependencies);
         state.set_deletion_policy(self.deletion_policy);
         state.set_update_replace_policy(self.update_replace_policy);

@@ -49,6 +49,10 @@ impl SparedLeftovers {
         Self { postponed: steps.map(key_of).collect(), ..Self::default() }
     }
 
+    pub fn has(&self, id: &str, state: &ResourceState) -> bool {
+        [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(id, state)))
+    }
+
     pub fn apply(&self, deletes: &mut Vec<Step>) {
         if *self == Self::default() {
             return;
@@ -64,7 +68,11 @@ impl SparedLeftovers {
 
 /// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.
 fn key_of(step: &Step) -> String {
-    format!("{} {}", step.logical_id, step.before.as_ref().map(identity_of).unwrap_or_default())
+    step.before.as_ref().map(|state| key(&step.logical_id, state)).unwrap_or_default()
+}
+
+fn key(id: &str, state: &ResourceState) -> String {
+    format!("{id} {}", identity_of(state))
 }
 
 /// Whether a name is the physical id or the logical id of a resource.

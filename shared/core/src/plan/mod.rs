@@ -54,7 +54,7 @@ pub use diff::{
 pub use early::{can_use_early, early_needs, is_usable_early, stabilize_later};
 pub use echoes::{drop_refused_echoes, drop_suspect_echoes, has_refused_echoes};
 use indexmap::IndexMap;
-pub use nested::{dependents_to_undo, new_stack_id};
+pub use nested::new_stack_id;
 pub use order::{dependencies_first, typical_seconds, weights};
 pub use parts::deleted_with_parent;
 pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};

@@ -144,22 +144,6 @@ pub(super) fn before_delete(
         .collect()
 }
 
-/// Returns the ids of the steps that are undone before that of `id`, because they are built on it. Everything
-/// in a nested stack is undone before its state.
-pub fn dependents_to_undo(steps: &[Step], id: &str) -> Vec<String> {
-    let built_on = |step: &Step, id: &str| step.needs.iter().any(|need| need == id);
-    steps
-        .iter()
-        .filter(|step| {
-            let other = step.id.as_str();
-            is_inside(other, id)
-                || (built_on(step, id) && !is_inside(id, other))
-                || ancestors(id).any(|path| built_on(step, path) && !is_inside(path, other))
-        })
-        .map(|step| step.id.clone())
-        .collect()
-}
-
 /// Creates the `AWS::StackId` of a new nested stack, in the form that CloudFormation uses. `seed` is the ARN
 /// of the execution, so the id stays the same within a run. A nested stack that another run creates again
 /// gets another id, and its resources get new names with it.
@@ -459,24 +443,6 @@ mod tests {
             state: ResourceState::new("AWS::SQS::Queue", "old"),
         });
         assert!(ids(&[], &record).contains(&"delete Child~Queue#0".to_owned()));
-    }
-
-    #[test]
-    fn undoing_goes_from_the_outside_in_and_the_row_last() {
-        let plan = Case::new().plan().unwrap();
-        let before = |id: &str| dependents_to_undo(&plan.applies, id);
-        let table = [
-            ("After", ""),
-            ("Child", "Child~Queue Child~Grand~Topic Child~Grand Child~Last After"),
-            ("Child~Last", "After"),
-            ("Child~Grand", "Child~Grand~Topic Child~Last After"),
-            ("Child~Grand~Topic", "Child~Last After"),
-            ("Child~Queue", "Child~Grand~Topic Child~Grand After"),
-            ("Before", "Child~Queue Child~Grand~Topic Child~Grand Child~Last Child"),
-        ];
-        for (id, expected) in table {
-            assert_eq!(before(id).join(" "), expected, "{id}");
-        }
     }
 
     #[test]

@@ -2,15 +2,16 @@
 //!
 //! The steps are not stored anywhere. They follow from the difference between the two records, so a rollback
 //! that dies half way is simply computed again. A run is rolled back only before its outputs are published.
-//! Until then nothing that it replaces or removes is deleted, except to make room for a replacement. Such a
-//! resource is created again after these steps.
+//! Until then nothing that it replaces or removes is deleted, except to make room for a replacement.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
 
 use crate::plan::identity::identities;
 use crate::schedule::reachable;
-use crate::schema::{is_custom, is_expanded};
+use crate::schema::is_expanded;
+use crate::state::tree::{ancestors, is_inside};
 use crate::state::{PendingDelete, Record, ResourceState};
 
 /// A step of a rollback.
@@ -21,7 +22,9 @@ pub enum Undo {
     Delete { logical_id: String, state: ResourceState },
     /// The run updated the resource in place. It is updated back to what it was. If the update has failed, it may have changed
     /// only a part, or nothing.
-    Restore { logical_id: String, before: ResourceState, has_failed: bool },
+    Restore { logical_id: String, before: ResourceState },
+    /// The run deleted the resource to make room for a replacement. It is created again.
+    Recreate { logical_id: String, before: ResourceState },
     /// The run replaced the resource. The old one returns to the record, and the new one is deleted.
     Return { logical_id: String, before: ResourceState, replacement: ResourceState },
     /// Only the resource state on record differs, so AWS is not called.
@@ -29,40 +32,37 @@ pub enum Undo {
 }
 
 impl Undo {
-    /// Whether the step calls a handler or needs its response, and so cannot succeed before its dependencies are restored.
-    fn needs_dependencies(&self) -> bool {
-        matches!(self, Undo::Restore { before, .. } if is_custom(before.resource_type()) || !before.used_responses().is_empty())
-    }
-
     pub fn logical_id(&self) -> &str {
         match self {
             Undo::Delete { logical_id, .. }
             | Undo::Restore { logical_id, .. }
+            | Undo::Recreate { logical_id, .. }
             | Undo::Return { logical_id, .. }
             | Undo::Note { logical_id, .. } => logical_id,
         }
     }
 }
 
-/// Returns the steps of the rollback, dependents first. `resources` has dependencies first. If several steps run at the same
-/// time, [`order`] says which ones a step waits for.
+/// Returns the steps of the rollback for these resources. [`needs`] says which ones a step waits for.
 pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
     let outdated = outdated_responses(before, now);
     let uses_outdated =
         |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
     let mut steps = Vec::new();
-    for logical_id in resources.iter().rev() {
+    for logical_id in resources {
         let step = match (before.resource(logical_id), now.resource(logical_id)) {
             (None, Some(state)) => Undo::Delete { logical_id: logical_id.clone(), state },
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
                 Undo::Return { logical_id: logical_id.clone(), before, replacement: now }
             }
             (Some(before), Some(now)) if has_changed(&before, &now) || uses_outdated(&before) => {
-                let has_failed = has_failed(&before, &now);
-                Undo::Restore { logical_id: logical_id.clone(), before, has_failed }
+                Undo::Restore { logical_id: logical_id.clone(), before }
             }
             (Some(before), Some(now)) if before != now => {
                 Undo::Note { logical_id: logical_id.clone(), before }
+            }
+            (Some(before), None) if !before.is_doubtful() => {
+                Undo::Recreate { logical_id: logical_id.clone(), before }
             }
             _ => continue,
         };
@@ -100,50 +100,28 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
     call.is_some() && call != before.failed_call()
 }
 
-/// Returns for each step the ones for which it waits. `dependents` returns what depends on a resource.
-///
-/// Dependents are undone first, because the resource may be in use until then. But a custom resource needs the old code of its
-/// handler and the old permissions of its role, so it is restored after all on which it depends, as in CloudFormation. What could
-/// not be updated often needs that too, and gets it unless something else has to be undone in between.
-pub fn order(steps: &[Undo], dependents: impl Fn(&str) -> Vec<String>) -> Vec<Vec<String>> {
-    // Each call of `dependents` goes through all steps of the plan.
-    let known: RefCell<BTreeMap<String, Vec<String>>> = RefCell::default();
-    let dependents = |id: &str| -> Vec<String> {
-        known.borrow_mut().entry(id.to_owned()).or_insert_with(|| dependents(id)).clone()
+/// Returns for each step those that come before it: the ones on which its resource has depended before the run, also through
+/// unchanged resources. `before` has only the resources of the plan.
+pub fn needs(steps: &[Undo], before: &Record, now: &Record) -> IndexMap<String, Vec<String>> {
+    let own = |id: &str| {
+        before.view(id).or_else(|| now.view(id)).map(ResourceState::dependencies).unwrap_or_default()
     };
-    let position = |id: &str| steps.iter().position(|step| step.logical_id() == id);
-    let is_changed_back = |at: usize| matches!(steps.get(at), Some(Undo::Restore { .. } | Undo::Note { .. }));
-    let direct = |at: usize| -> BTreeSet<usize> {
-        let id = steps.get(at).map(Undo::logical_id).unwrap_or_default();
-        dependents(id).iter().filter_map(|other| position(other)).filter(|other| *other != at).collect()
+    let earlier = || steps.iter().filter(|step| !matches!(step, Undo::Delete { .. })).map(Undo::logical_id);
+    // The resources of a nested stack get its parameters, and give it its outputs.
+    let direct = |id: &String| {
+        let inside = earlier().filter(|other| is_inside(other, id)).map(str::to_owned);
+        ancestors(id).chain([id.as_str()]).flat_map(own).chain(inside).collect()
     };
-    let mut waits: Vec<BTreeSet<usize>> = (0..steps.len()).map(direct).collect();
-    let has_failed = |at: usize| matches!(steps.get(at), Some(Undo::Restore { has_failed: true, .. }));
-    for (at, others) in waits.iter_mut().enumerate().filter(|(at, _)| is_changed_back(*at)) {
-        others.retain(|other| !has_failed(*other) || has_failed(at));
-    }
-    let late: Vec<_> =
-        steps.iter().enumerate().filter(|(at, step)| has_failed(*at) || step.needs_dependencies()).collect();
-    // In this order, a step has got its place before those that depend on it look at what it waits for.
-    let restores = steps.iter().enumerate().rev().filter(|(at, _)| !late.is_empty() && is_changed_back(*at));
-    for (at, step) in restores {
-        // The handler of a custom resource may need the resource only through others.
-        let needing = reachable(dependents(step.logical_id()), |id| dependents(id));
-        for &(user, user_step) in
-            late.iter().filter(|(user, step)| *user != at && needing.contains(step.logical_id()))
-        {
-            let waits_for_user = |other: &usize| {
-                reachable([*other], |at| waits[*at].iter().copied().collect()).contains(&user)
-            };
-            let in_the_way: BTreeSet<usize> = waits[at].iter().copied().filter(waits_for_user).collect();
-            if user_step.needs_dependencies() || in_the_way.is_empty() && !has_failed(at) {
-                waits[at].retain(|other| !in_the_way.contains(other));
-                waits[user].insert(at);
-            }
-        }
-    }
-    let name = |at: &usize| steps.get(*at).map(|step| step.logical_id().to_owned());
-    waits.iter().map(|others| others.iter().filter_map(name).collect()).collect()
+
+    let reached: IndexMap<&str, _> = earlier().map(|id| (id, reachable([id.to_owned()], direct))).collect();
+    let needs_of = |id: &str| {
+        let all = reached.get(id).into_iter().flatten();
+        // A record between two templates may have a circle, within which no step waits.
+        all.filter(|other| reached.get(other.as_str()).is_some_and(|back| !back.contains(id)))
+            .cloned()
+            .collect()
+    };
+    steps.iter().map(|step| (step.logical_id().to_owned(), needs_of(step.logical_id()))).collect()
 }
 
 /// Returns the pending delete of a resource state that was replaced. The same value removes it from the list if the
@@ -159,7 +137,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_difference_says_what_to_undo_dependents_first() {
+    fn the_difference_says_what_to_undo() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         let resource_state = |id: &str, n: i64| {
             let mut state = ResourceState::new("AWS::SQS::Queue", id);
@@ -186,18 +164,14 @@ mod tests {
         let mut tried = resource_state("t", 1);
         tried.note_failed_update(&resource_state("t", 2), "call");
         now.put_resource("Tried", tried);
-        let order: Vec<String> = ["Same", "Changed", "Replaced", "New", "Noted", "Tried"]
+        let order: Vec<String> = ["Tried", "Noted", "New", "Replaced", "Changed", "Same"]
             .iter()
             .map(|id| (*id).to_owned())
             .collect();
         assert_eq!(
             undo(&before, &now, &order),
             [
-                Undo::Restore {
-                    logical_id: "Tried".into(),
-                    before: resource_state("t", 1),
-                    has_failed: true
-                },
+                Undo::Restore { logical_id: "Tried".into(), before: resource_state("t", 1) },
                 Undo::Note { logical_id: "Noted".into(), before: resource_state("n", 1) },
                 Undo::Delete { logical_id: "New".into(), state: resource_state("new", 1) },
                 Undo::Return {
@@ -205,11 +179,7 @@ mod tests {
                     before: resource_state("r1", 1),
                     replacement: resource_state("r2", 2)
                 },
-                Undo::Restore {
-                    logical_id: "Changed".into(),
-                    before: resource_state("c", 1),
-                    has_failed: false
-                },
+                Undo::Restore { logical_id: "Changed".into(), before: resource_state("c", 1) },
             ]
         );
         assert_eq!(undo(&before, &before, &order), []);
@@ -218,50 +188,23 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_updated_is_restored_after_what_it_needs() {
-        let resource_state = || ResourceState::new("AWS::Test::Thing", "t");
-        let custom = |id: &str| Undo::Restore {
-            logical_id: id.into(),
-            before: ResourceState::new("Custom::Thing", "t"),
-            has_failed: false,
+    fn resources_are_restored_in_the_order_of_their_earlier_dependencies() {
+        let record = |resources: &[(&str, &str)], version: u8| {
+            let mut record = Record::new(&RecordKey::parse("Web", "us-east-1").unwrap());
+            for (id, needs) in resources {
+                let mut state = ResourceState::new("AWS::Test::Thing", id);
+                state.set_properties(json!({ "Version": version }));
+                state.set_dependencies(&needs.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+                record.put_resource(id, state);
+            }
+            record
         };
-        let restore = |id: &str, has_failed: bool| Undo::Restore {
-            logical_id: id.into(),
-            before: resource_state(),
-            has_failed,
-        };
-        let delete = |id: &str| Undo::Delete { logical_id: id.into(), state: resource_state() };
-        // `Thing` could not be updated. It depends on all others, and `New` also on `Code`, which needs `Policy`.
-        let dependents = |id: &str| -> Vec<String> {
-            let all: &[&str] = match id {
-                "Thing" => &[],
-                "Code" => &["Thing", "New"],
-                "Policy" => &["Code"],
-                _ => &["Thing"],
-            };
-            all.iter().map(|id| (*id).to_owned()).collect()
-        };
-        for (steps, waits) in [
-            (vec![restore("Thing", true), restore("Code", false)], vec![vec!["Code"], vec![]]),
-            (vec![custom("Thing"), restore("Policy", false)], vec![vec!["Policy"], vec![]]),
-            (vec![custom("Thing"), custom("Other")], vec![vec!["Other"], vec![]]),
-            (
-                vec![custom("Thing"), delete("New"), restore("Code", false)],
-                vec![vec!["Code"], vec!["Thing"], vec![]],
-            ),
-            (vec![restore("Thing", false), restore("Code", false)], vec![vec![], vec!["Thing"]]),
-            (
-                vec![restore("Thing", true), restore("Code", false), restore("Policy", false)],
-                vec![vec!["Code", "Policy"], vec![], vec!["Code"]],
-            ),
-            (vec![restore("Thing", true), delete("Other")], vec![vec![], vec!["Thing"]]),
-            // `Code` cannot be restored before `New` is deleted, which `Thing` may use.
-            (
-                vec![restore("Thing", true), delete("New"), restore("Code", false)],
-                vec![vec![], vec!["Thing"], vec!["New"]],
-            ),
-        ] {
-            assert_eq!(order(&steps, dependents), waits);
-        }
+        let before = record(&[("Policy", ""), ("Hook", "Handler"), ("Hen", "Egg"), ("Egg", "Hen Policy")], 1);
+        let now =
+            record(&[("Policy", "Hook"), ("Hook", ""), ("Handler", "Policy"), ("Hen", ""), ("Egg", "")], 2);
+
+        let steps = undo(&before, &now, &before.ids().map(str::to_owned).collect::<Vec<_>>());
+        let expected = json!({ "Policy": [], "Hook": ["Policy"], "Hen": ["Policy"], "Egg": ["Policy"] });
+        assert_eq!(json!(needs(&steps, &before, &now)), expected);
     }
 }

@@ -13,6 +13,7 @@ use crate::run::{Document, document};
 #[serde(rename_all = "camelCase")]
 pub enum Phase {
     Deploy,
+    Restore,
     Undo,
     CleanUp,
     Destroy,
@@ -23,6 +24,7 @@ impl Phase {
     pub fn name<D: Document>(self) -> String {
         let phase = match self {
             Self::Deploy => "deploy",
+            Self::Restore => "restore",
             Self::Undo => "undo",
             Self::CleanUp => "clean-up",
             Self::Destroy => "destroy",

@@ -15,7 +15,8 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::run::documents::config::StackOfLevel;
 use crate::run::steps::finish::{Outcome, StackSummary};
-use crate::run::{StackRef, document};
+use crate::run::steps::watch::Interrupted;
+use crate::run::{Document as _, StackRef, document};
 
 /// The most stacks of a run, and of one that takes them over from CloudFormation.
 pub const MOST_STACKS: usize = 1000;
@@ -43,6 +44,7 @@ pub fn check_size(stacks: usize, most: usize) -> Result<()> {
 pub enum Pass {
     Recover,
     Deploy,
+    Restore,
     Undo,
     CleanUp,
     Destroy,
@@ -108,6 +110,9 @@ pub struct Item {
     pub followers: Vec<String>,
     /// In a clean-up: whether nothing has ruled it out so far.
     pub cleaned: bool,
+    /// In an undo: whether a stack of an earlier wave may still use its new resources.
+    #[serde(rename = "isNeeded", skip_serializing_if = "std::ops::Not::not")]
+    pub is_needed: bool,
 }
 
 /// The output of the steps of one stack.
@@ -222,6 +227,7 @@ impl WaveQueue {
             entry.progress = match (pass, end.succeeded) {
                 (Some(Pass::Deploy), true) if end.held.is_some() => Progress::Held,
                 (Some(Pass::Deploy), false) if end.held.is_some() => Progress::Undone,
+                (Some(Pass::Restore), _) => Progress::Held,
                 (Some(Pass::Undo), true) => Progress::Undone,
                 (Some(Pass::Undo), false) if end.held.is_none() => Progress::None,
                 (Some(Pass::Deploy), true) if end.cleaned_up.is_none() => Progress::Applied,
@@ -235,13 +241,14 @@ impl WaveQueue {
         Ok(())
     }
 
-    /// Returns the next wave with its pass. It is empty if all stacks are through. After a deploy, its clean-up follows.
+    /// Returns the next wave with its pass. It is empty if all stacks are through. After a deploy, its clean-up follows, and
+    /// after a restore the rest of the undo.
     pub fn next_wave(&mut self, pass: Pass, per_wave: usize) -> (Pass, Vec<Item>) {
         let wave = self.next_wave_of(pass, per_wave);
-        if wave.is_empty() && pass == Pass::Deploy {
-            self.next_wave(Pass::CleanUp, per_wave)
-        } else {
-            (pass, wave)
+        match pass {
+            Pass::Deploy if wave.is_empty() => self.next_wave(Pass::CleanUp, per_wave),
+            Pass::Restore if wave.is_empty() => self.next_wave(Pass::Undo, per_wave),
+            _ => (pass, wave),
         }
     }
 
@@ -258,7 +265,7 @@ impl WaveQueue {
             let needing = needing.get(&id).map_or(&[][..], Vec::as_slice);
             let before = match pass {
                 Pass::Recover => &[][..],
-                Pass::Deploy => &entry.needs,
+                Pass::Deploy | Pass::Restore => &entry.needs,
                 Pass::CleanUp => &entry.users,
                 Pass::Undo | Pass::Destroy => needing,
             };
@@ -269,10 +276,11 @@ impl WaveQueue {
             let cleaned = pass == Pass::CleanUp
                 && needing.iter().all(is_applied)
                 && earlier.iter().all(|id| progress(id) == Progress::Done);
+            let is_needed = pass == Pass::Undo
+                && !earlier.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before);
             // Otherwise a stack before it has failed, and it is not started.
             let may_start = match pass {
-                Pass::CleanUp => true,
-                Pass::Undo => earlier.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before),
+                Pass::Restore | Pass::Undo | Pass::CleanUp => true,
                 Pass::Recover | Pass::Deploy | Pass::Destroy => earlier.iter().all(is_applied),
             };
             if may_start {
@@ -282,6 +290,7 @@ impl WaveQueue {
                     after,
                     followers: Vec::new(),
                     cleaned,
+                    is_needed,
                 };
                 size += bytes(&item) + item.after.len() * (id.len() + 3);
                 if wave.len() >= per_wave || size > BYTES_OF_STACKS && !wave.is_empty() {
@@ -300,19 +309,20 @@ impl WaveQueue {
     /// Returns the ids of the stacks that wait for their turn in a pass, in their order.
     fn waiting(&self, pass: Pass) -> Vec<String> {
         let wanted: &[Progress] = match pass {
-            Pass::Undo => &[Progress::Held],
+            Pass::Restore | Pass::Undo => &[Progress::Held],
             Pass::CleanUp => &[Progress::Held, Progress::Undone],
             Pass::Recover | Pass::Deploy | Pass::Destroy => &[Progress::None],
         };
-        let mut all: Vec<_> = self
-            .stacks
-            .iter()
-            .filter(|(_, entry)| !entry.had_turn && wanted.contains(&entry.progress))
-            .collect();
+        let is_wanted = |entry: &Entry| {
+            wanted.contains(&entry.progress)
+                || pass == Pass::Restore && entry.r#ref.documents.contains_key(Interrupted::NAME)
+        };
+        let mut all: Vec<_> =
+            self.stacks.iter().filter(|(_, entry)| !entry.had_turn && is_wanted(entry)).collect();
         match pass {
             Pass::Undo => all.reverse(),
             Pass::CleanUp => all.sort_by_key(|(_, entry)| entry.rank),
-            Pass::Recover | Pass::Deploy | Pass::Destroy => {}
+            Pass::Recover | Pass::Deploy | Pass::Restore | Pass::Destroy => {}
         }
         all.into_iter().map(|(id, _)| id.clone()).collect()
     }
@@ -431,10 +441,10 @@ mod tests {
     }
 
     #[test]
-    fn stacks_are_undone_consumers_first_and_none_under_a_consumer_whose_undo_has_failed() {
+    fn stacks_are_undone_consumers_first_and_keep_what_a_consumer_needs_whose_undo_has_failed() {
         let holds =
             |item: &Item| StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() };
-        for (failing, undone) in [("", &["n3 n2", "n1 n0<n1"][..]), ("n2", &["n3 n2"])] {
+        for failing in ["", "n2"] {
             let mut queue = queue(&[vec![], vec![0], vec![1], vec![]], 1);
             let wave = queue.next_wave_of(Pass::Deploy, 4);
             queue
@@ -445,6 +455,8 @@ mod tests {
                 )
                 .unwrap();
             let end = |_, item: &Item| {
+                assert_eq!(item.is_needed, failing == "n2" && item.r#ref.stack.as_str() == "n1");
+
                 let row = Some(StackSummary::new(&item.r#ref.key(), Outcome::Failed));
                 if item.r#ref.stack.as_str() == failing {
                     StackEnd { row, ..StackEnd::default() }
@@ -452,7 +464,7 @@ mod tests {
                     holds(item)
                 }
             };
-            assert_eq!(play(&mut queue, Pass::Undo, 2, end), undone);
+            assert_eq!(play(&mut queue, Pass::Undo, 2, end), ["n3 n2", "n1 n0<n1"]);
             let closed = queue.next_wave_of(Pass::CleanUp, 4);
             assert_eq!(closed.len(), 4 - usize::from(!failing.is_empty()));
         }

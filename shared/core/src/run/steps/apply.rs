@@ -99,8 +99,10 @@ impl From<&Step> for PlannedStep {
 impl From<&Undo> for PlannedStep {
     fn from(step: &Undo) -> Self {
         let (state, operation) = match step {
-            Undo::Delete { state, .. } | Undo::Return { replacement: state, .. } => (state, Work::Delete),
-            Undo::Restore { before, .. } => (before, Work::Restore),
+            Undo::Delete { state, .. } => (state, Work::Delete),
+            Undo::Restore { before: state, .. }
+            | Undo::Recreate { before: state, .. }
+            | Undo::Return { replacement: state, .. } => (state, Work::Restore),
             Undo::Note { before, .. } => (before, Work::Note),
         };
         Self {
@@ -164,6 +166,8 @@ pub enum OtherSteps {
     /// Only those that need the failed one do not start. If there was no time to start all others, the next invocation does so, and
     /// also tries the failed one again. CloudFormation deletes like this too.
     GoOn,
+    /// The same, but those that need the failed one start too.
+    GoOnRegardless,
 }
 
 /// The number of errors that an invocation reports at most, so that they fit into its response. `result.json`
@@ -179,8 +183,8 @@ pub fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bo
     }
     match others {
         OtherSteps::Stop => errors.into_iter().next().map_or(Ok(()), Err),
-        OtherSteps::GoOn if is_interrupted => Ok(()),
-        OtherSteps::GoOn => Error::collect(errors.into_iter().take(REPORTED).map(Err::<(), _>)).map(drop),
+        _ if is_interrupted => Ok(()),
+        _ => Error::collect(errors.into_iter().take(REPORTED).map(Err::<(), _>)).map(drop),
     }
 }
 

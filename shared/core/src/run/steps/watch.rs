@@ -1,6 +1,6 @@
 //! `watch` looks at the alarms of a deploy after its stacks are applied and [staged](super::stage), and before any is published. An
-//! alarm also interrupts an apply. The run then undoes all of its stacks as it undoes one that has failed, consumers first, and takes
-//! its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
+//! alarm also interrupts an apply. The run then restores all of its stacks, producers first, deletes what it has created, consumers first,
+//! and takes its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -64,6 +64,14 @@ pub fn pause(now: i64, until: i64) -> i64 {
     ((until - now + 999) / 1000).clamp(0, PAUSE)
 }
 
+/// The document `interrupted.json` of a stack whose apply an alarm has ended. Its rollback is finished with those of the others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Interrupted {
+    pub execution: String,
+}
+
+document!(Interrupted, "interrupted.json", execution);
+
 /// The document `undone.json` of a stack that is rolled back, and stays locked while the run may have to roll back others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undone {
@@ -121,7 +129,7 @@ impl RollbackReport {
                 "`cdkdctl logs {}` says why, and `cdkdctl rollback` goes back from here",
                 deploy.name
             );
-            Some((format!("the rollback has not brought back {}", list(&left)), hint))
+            Some((format!("the rollback is not complete in {}", list(&left)), hint))
         } else if !staged.is_empty() {
             let message = format!(
                 "the rollback has undone this run, but not the earlier one that has ended while it watched {}",
@@ -170,7 +178,7 @@ mod tests {
         assert_eq!(hint(Outcome::NotStarted, &[]), RollbackReport::SUCCESS);
         assert!(
             hint(Outcome::DeletesPending, &[])
-                .starts_with("the rollback has not brought back Db (us-east-1):")
+                .starts_with("the rollback is not complete in Db (us-east-1):")
         );
         assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("not the earlier one"));
     }

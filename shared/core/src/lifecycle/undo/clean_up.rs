@@ -1,0 +1,206 @@
+//! The second phase of a rollback gives all that the run has created to the ordinary clean-up.
+
+use super::{Rollback, UndoScope, earlier_delete, has_returned};
+use crate::error::{Code, Error, Result};
+use crate::lifecycle::engine::{RecordedResource, finish};
+use crate::lifecycle::phases::Worked;
+use crate::lifecycle::stages::served_stage;
+use crate::lifecycle::steps::StepEnd;
+use crate::plan::companions::deleted_target;
+use crate::plan::{self, Operation, Step};
+use crate::protocol::call::End;
+use crate::protocol::rollback::pending;
+use crate::provider::{Subject, choose};
+use crate::resource_types::holds_data;
+use crate::run::steps::apply::Work;
+use crate::schedule::reachable;
+use crate::state::tree::{NESTED, ancestors};
+use crate::state::{Record, Remnant, ResourceState};
+use crate::template::DeletionPolicy;
+
+impl Rollback<'_> {
+    /// Deletes or retains what the run has created, but for what a resource may use that could not be restored.
+    pub(super) async fn delete_created(&self) -> Result<End> {
+        let mut deletes = self.deletes()?;
+        if self.scope == UndoScope::WithoutDeletes
+            && deletes.iter().any(|step| step.operation == Operation::Delete)
+        {
+            let message =
+                "its new resources stay, because a later stack that is not rolled back entirely may use them";
+            let error =
+                Error::new(Code::StackHasActiveImportsError, message).hint("deploy the app that you want");
+            return Err(self.with_state_of_restore(error));
+        }
+
+        let unrestored: Vec<String> = self.unrestored.borrow().keys().cloned().collect();
+        let needs = |id: &String| self.plan.step(id).map(|step| step.needs.clone()).unwrap_or_default();
+        let users = unrestored.iter().filter(|id| self.engine.resource(id).is_some());
+        let in_use = reachable(users.flat_map(needs), needs);
+        let has_failed = |step: &Step| unrestored.contains(&step.id);
+        deletes.retain(|step| !in_use.contains(&step.logical_id) && !has_failed(step));
+
+        match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
+            Ok(Worked::Done { .. }) => Ok(End::Done),
+            Ok(_) => Ok(End::Later),
+            Err(error) => Err(self.with_state_of_restore(error)),
+        }
+    }
+
+    /// Adds to an error of the clean-up that the earlier version is live all the same.
+    fn with_state_of_restore(&self, error: Error) -> Error {
+        if !self.unrestored.borrow().is_empty() || self.plan.applies.iter().all(|step| step.before.is_none())
+        {
+            return error;
+        }
+        let message = format!("{}; the earlier resources are restored", error.message());
+        error.with_message(message)
+    }
+
+    /// Plans the steps for the new resources, for the replacements, and for what failed creates have left.
+    fn deletes(&self) -> Result<Vec<Step>> {
+        let mut created = Record::new(&self.plan.key);
+        for step in &self.plan.applies {
+            // The step also knows what a handler needs only through others. That of a nested stack waits for its contents.
+            let with_needs = |mut state: ResourceState| {
+                if state.resource_type() != NESTED {
+                    state.set_dependencies(&step.needs);
+                }
+                state
+            };
+
+            if let Some(state) = self.engine.resource(&step.id).filter(|_| step.before.is_none()) {
+                created.put_resource(&step.id, with_needs(state));
+            }
+            for left in self.added_deletes(&step.id) {
+                if left.remnant().is_some() || left.state.own().undone_by.as_str() == Some(self.nonce()) {
+                    created.add_pending_delete(&pending(&step.id, &with_needs(left.state)));
+                }
+            }
+        }
+
+        let mut deletes = plan::deletes(&self.plan.key, &created, |_| false)?;
+        for step in &mut deletes {
+            let is_deleted = match &step.before {
+                Some(state) if step.id != step.logical_id => plan::is_deleted(state),
+                _ => self.doomed(self.plan.step(&step.id)?).is_some(),
+            };
+            step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };
+        }
+        Ok(deletes)
+    }
+
+    /// Returns the resource of a step if the run has created it, and no policy retains it.
+    pub(super) fn doomed(&self, step: &Step) -> Option<RecordedResource> {
+        let state = self.engine.resource(&step.id)?;
+        let has_existed = step.operation == Operation::Adopt
+            || has_returned(self.plan, &step.id, &state)
+            || self.plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(&state));
+        let is_retained = state.deletion_policy() == Some(DeletionPolicy::Retain)
+            || self.is_in_retained_stack(&step.id)
+            || step.before.is_some() && state.update_replace_policy() == Some(DeletionPolicy::Retain);
+
+        (!has_existed && !is_retained).then(|| RecordedResource::live(&step.id, &state))
+    }
+
+    async fn delete(&self, step: &Step) -> Result<StepEnd> {
+        let error = match self.try_delete(step).await {
+            Err(error) => error,
+            end => return end,
+        };
+        let Some(left) = self.engine.left_by(step, &error).filter(|_| step.operation == Operation::Delete)
+        else {
+            return Err(error);
+        };
+
+        self.engine.note_failed_delete(&left).await?;
+        Err(error.hint(self.engine.hint_of_leftover(&left)))
+    }
+
+    async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
+        let engine = self.engine;
+        let id = step.logical_id.as_str();
+        self.check_earlier_call(id)?;
+
+        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else { return Ok(StepEnd::Later) };
+        let Some(mut own) = RecordedResource::of_delete(step).and_then(|planned| engine.current(&planned))
+        else {
+            return Ok(StepEnd::Unchanged);
+        };
+        if own.state.failed_delete() == Some(self.nonce()) {
+            let message =
+                format!("`{id}` ({}) has left `{}` in AWS", step.type_name, own.state.physical_id());
+            return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
+        }
+
+        if !own.is_pending {
+            return self.undo_create(id, &own.state).await;
+        }
+        if own.remnant().is_some() {
+            return Ok(engine.throw_away(&own).await?.into());
+        }
+        // If its delete fails, a later create may remove it. But a store may have got data, so that would be taken into use again.
+        if !holds_data(&step.type_name) {
+            own.state.change_own(|own| own.remnant.set(Some(Remnant::Proven)));
+            engine.change(own.becomes(own.state.clone())).await?;
+        }
+        engine.dispose(&own, plan::policy_of(&own.state)).await
+    }
+
+    pub(super) async fn undo_create(&self, id: &str, state: &ResourceState) -> Result<StepEnd> {
+        let own = RecordedResource::live(id, state);
+        if self.plan.step(id)?.operation == Operation::Adopt {
+            // The run has not created it, but only the store of its attributes.
+            self.engine.delete_attribute_store(state).await?;
+            return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
+        }
+        if let Some(earlier) = earlier_delete(self.plan, id, state) {
+            return self.undo_revival(id, earlier, own.leaves()).await;
+        }
+        if has_returned(self.plan, id, state) {
+            return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
+        }
+        if self.engine.is_filled(id) {
+            // Some resources in the nested stack stay, and they are found through this resource state.
+            return Ok(StepEnd::Unchanged);
+        }
+        // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
+        let is_retained =
+            state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(id);
+        if deleted_target(state).is_some() {
+            // Its handler does not tell whether the resource that it would delete has existed before.
+            return self.engine.dispose(&own, DeletionPolicy::Retain).await;
+        }
+        if is_retained && served_stage(state).is_some() {
+            // The next deploy cannot continue with it, because only a create takes the stage.
+            finish!(Box::pin(self.engine.hand_stage_over(id, state, None)).await?);
+            return self.engine.dispose(&own, DeletionPolicy::Retain).await;
+        }
+        if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
+            // The resource state stays too, so that the next deploy continues with it.
+            return Ok(self.engine.change(own.becomes(orphaned(id, state))).await?.did(Work::Retain));
+        }
+        self.engine.dispose(&own, DeletionPolicy::Delete).await
+    }
+
+    /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
+    fn is_in_retained_stack(&self, id: &str) -> bool {
+        let new = ancestors(id)
+            .filter(|path| self.plan.step(path).is_ok_and(|step| step.operation == Operation::Create));
+        let mut finished =
+            new.filter_map(|path| self.engine.resource(path)).filter(|stack| !stack.is_unfinished());
+        finished.any(|stack| stack.deletion_policy() == Some(DeletionPolicy::Retain))
+    }
+}
+
+/// Returns the state of a resource that a rollback retains. AWS may delete it together with what it is built on.
+pub(super) fn orphaned(id: &str, state: &ResourceState) -> ResourceState {
+    let mut state = state.clone();
+    // The parameters of a nested stack may name anything.
+    if (!state.dependencies().is_empty() || ancestors(id).next().is_some())
+        && !choose(Subject::Existing(&state)).is_opaque()
+        && state.resource_type() != NESTED
+    {
+        state.set_doubtful(true);
+    }
+    state
+}

@@ -1,0 +1,85 @@
+//! After a failure, the earlier version is live before anything is deleted.
+
+use cdkd_e2e::{Handler, PARAMETER, QUEUE, Stack, setting, success, world};
+use cdkd_test_support::picture::{Id, Ignored, Picture};
+use serde_json::{Value, json};
+
+use super::resources::{RECEIVE, SEND, policy, resource, trust};
+use super::runs::roll_back;
+
+#[test]
+fn a_new_resource_that_cannot_be_deleted_does_not_keep_the_failed_version_live() {
+    let world = world();
+    let handler = Handler::new(&world, "never-deletes", |event| {
+        let status = if event["RequestType"] == "Delete" { "FAILED" } else { "SUCCESS" };
+        Some(success(event, "hook", &json!({ "Status": status, "Reason": "never" })))
+    });
+    let good = || Stack::with("Stuck", &json!({ "P": setting(&json!("good")) }));
+    world.deploy(good());
+
+    let bad = json!({
+        "P": setting(&json!("bad")),
+        "Hook": resource("Custom::Hook", &json!({ "ServiceToken": handler.token, "For": { "Ref": "P" } })),
+        "Last": setting(&json!({ "Fn::Sub": "after the ${Hook}" })),
+    });
+    world.fail(PARAMETER, "CREATE", "after the hook");
+    let cause = world.try_deploy(Stack::with("Stuck", &bad)).refused("ProvisioningFailed");
+    assert_eq!(world.held("Stuck"), "good");
+    assert!(cause["details"]["rollback"]["hint"].to_string().contains("--resource hook"), "{cause}");
+
+    world.deploy(good());
+    world.run("cdkd-deploy", &json!({ "redeploy": true, "stacks": ["Stuck"], "forget": ["hook"] })).output();
+    assert_eq!(world.deploy(good()).word(), "unchanged");
+}
+
+#[test]
+fn a_function_gets_its_dead_letter_queue_back_after_the_permission_for_it() {
+    let world = world();
+    let name = "DeadLetters";
+    let app = |action: &str| {
+        let mut resources = json!({
+            "Letters": { "Type": QUEUE },
+            "Role": resource("AWS::IAM::Role", &json!({ "RoleName": name, "AssumeRolePolicyDocument": trust("lambda") })),
+            "Grants": policy(name, action),
+            "Function": { "Type": "AWS::Lambda::Function", "DependsOn": "Grants", "Properties": {
+                "FunctionName": name, "Role": { "Fn::GetAtt": ["Role", "Arn"] }, "Runtime": "python3.13",
+                "Handler": "index.handler", "Code": { "ZipFile": "def handler(event, context): pass" },
+            } },
+        });
+        resources["Grants"]["DependsOn"] = json!("Role");
+        if action == SEND {
+            resources["Function"]["Properties"]["DeadLetterConfig"] =
+                json!({ "TargetArn": { "Fn::GetAtt": ["Letters", "Arn"] } });
+        }
+        resources
+    };
+    let function = || {
+        let mut picture = Picture::take(world.aws.api(), &Ignored::new()).unwrap();
+        picture.resources.remove(&Id::new("AWS::Lambda::Function", name)).unwrap()
+    };
+    world.deploy(Stack::with(name, &app(SEND)));
+    let before = function();
+
+    roll_back(&world, name, app(RECEIVE));
+    assert_eq!(function(), before);
+}
+
+#[test]
+fn the_result_names_the_users_of_attributes_that_a_handler_changes_in_the_undo() {
+    let world = world();
+    let handler = Handler::new(&world, "draws-anew", |event| {
+        Some(success(event, "one", &json!({ "Data": { "Drawn": event["RequestId"] } })))
+    });
+    let app = |version: u8| -> Value {
+        json!({
+            "Dice": resource("Custom::Dice", &json!({ "ServiceToken": handler.token, "Version": version })),
+            "P": setting(&json!({ "Fn::GetAtt": ["Dice", "Drawn"] })),
+        })
+    };
+    world.deploy(Stack::with("Drawn", &app(1)));
+    let before = world.held("Drawn");
+
+    let warnings = world.result(&roll_back(&world, "Drawn", app(2)))["warnings"].to_string();
+    assert!(warnings.contains("other values for Drawn") && warnings.contains("`P`"), "{warnings}");
+    assert_eq!(world.held("Drawn"), before);
+}
