@@ -48,6 +48,8 @@ pub(super) struct Deploy<'d> {
     pub adoption: Option<Adoption<'d>>,
     /// What the stack goes back to, if the run is a rollback.
     pub restoration: Option<&'d Restoration>,
+    /// Whether the run is a rollback, or deploys the templates and parameters that the stack has published last.
+    pub goes_back: bool,
     /// The name of the run.
     pub run: &'d str,
 }
@@ -60,6 +62,9 @@ impl<'d> Deploy<'d> {
         options: &DeployOptions<'d>,
     ) -> Result<Self> {
         let needs = tree.dependencies()?;
+        let is_published = tree.stacks().all(|(path, _)| plan.kept.iter().any(|kept| kept == path))
+            && engine.record().deploy().is_some_and(|deploy| deploy.parameters == plan.parameters.stored());
+
         Ok(Self {
             engine,
             tree,
@@ -70,6 +75,7 @@ impl<'d> Deploy<'d> {
             needs,
             adoption: options.adoption,
             restoration: options.restoration,
+            goes_back: options.restoration.is_some() || is_published,
             run: options.execution.rsplit(':').next().unwrap_or_default(),
         })
     }
@@ -395,6 +401,7 @@ impl<'d> Deploy<'d> {
             may_be_imported: step.may_be_held() || step.refuses_replacement,
             restores: None,
             keeps_old: self.restoration.is_some() && step.retains(),
+            goes_back: self.goes_back,
         }))
     }
 

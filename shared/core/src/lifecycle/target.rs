@@ -49,6 +49,8 @@ pub(super) struct Target<'a> {
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
     pub keeps_old: bool,
+    /// Whether the properties are those of an earlier deploy, so that what is [irreversible](plan::irreversible) may stay.
+    pub goes_back: bool,
 }
 
 /// Returns a value with placeholders for its secrets.
@@ -88,6 +90,7 @@ impl<'a> Target<'a> {
             may_be_imported: true,
             restores: Some(state),
             keeps_old: false,
+            goes_back: true,
         })
     }
 

@@ -6,6 +6,7 @@ use super::create::superseded;
 use super::engine::{Engine, finish, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
+use crate::plan::irreversible;
 use crate::protocol::call::{End, Request};
 use crate::provider::{Fault, ProviderKind, Subject, choose, custom};
 use crate::resource_types::facts;
@@ -137,10 +138,15 @@ impl Engine<'_> {
         let sets_list =
             plan::changes_shared_list(target.type_name(), &own) || plan::changes_tags(&target.schema, &own);
         if provider.patches_live_model()
-            && (sets_list || plan::has_refused_echoes(target.type_name()))
+            && (sets_list
+                || plan::has_refused_echoes(target.type_name())
+                || irreversible::sets_any(target.type_name(), &own))
             && let Some(live) = self.live_model(state, &identifier).await?
         {
             self.fit_to_model(target, state, &live, &mut patch)?;
+        }
+        if patch.is_empty() {
+            return self.change(then.to_vec()).await;
         }
         let error = match self.call(self.patch_request(target, state, &patch, &then), Some(state)).await {
             // The reason may be the model to which AWS has applied the patch (requirements P21, P24).
@@ -179,10 +185,35 @@ impl Engine<'_> {
         patch: &mut Vec<Value>,
     ) -> Result<()> {
         plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
+        self.drop_irreversible(target, state, live, patch);
         if Safeguard::KeepForeignTags.is_on() {
             plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)?;
         }
         plan::keep_items_of_others(state, live, patch)
+    }
+
+    /// Drops what AWS cannot take back, unless a new template asks for just that.
+    fn drop_irreversible(
+        &self,
+        target: &Target<'_>,
+        state: &ResourceState,
+        live: &Value,
+        patch: &mut Vec<Value>,
+    ) {
+        let id = target.logical_id;
+        let may_stay = |name: &String| {
+            target.goes_back || schema::same(&state.properties()[name], &target.desired[name])
+        };
+
+        patch.retain(|operation| {
+            let Some(name) = irreversible::lowered(target.type_name(), live, operation).filter(may_stay)
+            else {
+                return true;
+            };
+            self.log
+                .warn(id, format!("`{id}` keeps the {name} {}, because AWS cannot lower it", live[&name]));
+            false
+        });
     }
 
     async fn update_custom(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {

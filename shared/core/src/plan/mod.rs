@@ -12,6 +12,7 @@ mod diff;
 mod early;
 mod echoes;
 pub mod identity;
+pub mod irreversible;
 pub mod leftovers;
 pub mod live;
 pub mod losses;

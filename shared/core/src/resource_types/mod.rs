@@ -193,6 +193,8 @@ pub struct TypeFacts {
     pub intermediate_state: Option<IntermediateState>,
     /// Takes the values out of a model that the service returns with a read and refuses in an update.
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
+    /// Numbers and versions that AWS never lowers again.
+    pub only_grows: &'static [&'static str],
     /// Write-only properties that an update contains only if they have changed.
     pub not_sent_again: &'static [&'static str],
     /// Write-only properties that AWS carries out whenever it gets them.
@@ -348,6 +350,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     replaced_because: None,
     intermediate_state: None,
     drop_refused_echoes: None,
+    only_grows: &[],
     not_sent_again: &[],
     carried_out_again: &[],
     generator: None,

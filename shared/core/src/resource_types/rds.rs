@@ -60,6 +60,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         service_delete: Some(ServiceDelete::Action(&CLUSTER)),
         delete_options: Some(keep_backups),
         before_delete: Some(leave_global_database),
+        only_grows: ONLY_GROWS,
         changed_by_aws: &["EngineVersion"],
         ..ORDINARY
     },
@@ -78,6 +79,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         no_snapshot_with: &["DBClusterIdentifier", "SourceDBClusterIdentifier", "SourceDBInstanceIdentifier"],
         service_delete: Some(ServiceDelete::Action(&INSTANCE)),
         delete_options: Some(keep_backups),
+        only_grows: ONLY_GROWS,
         changed_by_aws: &["AllocatedStorage", "EngineVersion"],
         ..ORDINARY
     },
@@ -108,6 +110,9 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
 ];
+
+/// The handlers of AWS leave these as they are in a rollback (aws-cloudformation-resource-providers-rds, `Translator`).
+const ONLY_GROWS: &[&str] = &["AllocatedStorage", "EngineVersion"];
 
 const CLUSTER: DeleteAction = DeleteAction {
     service: Service::Rds,

@@ -42,6 +42,7 @@ fn named(facts: &TypeFacts) -> Vec<(&'static str, Vec<&'static str>)> {
         facts.extended_by_aws,
         facts.filled_by_aws,
         facts.changed_by_aws,
+        facts.only_grows,
         facts.more_attributes,
     ]
     .concat();

@@ -1,6 +1,7 @@
 //! After a failure, the earlier version is live before anything is deleted.
 
 use cdkd_e2e::{Handler, PARAMETER, QUEUE, Stack, setting, success, world};
+use cdkd_test_support::Json;
 use cdkd_test_support::picture::{Id, Ignored, Picture};
 use serde_json::{Value, json};
 
@@ -82,4 +83,30 @@ fn the_result_names_the_users_of_attributes_that_a_handler_changes_in_the_undo()
     let warnings = world.result(&roll_back(&world, "Drawn", app(2)))["warnings"].to_string();
     assert!(warnings.contains("other values for Drawn") && warnings.contains("`P`"), "{warnings}");
     assert_eq!(world.held("Drawn"), before);
+}
+
+#[test]
+fn a_database_keeps_its_new_version_and_storage_and_gets_the_rest_back() {
+    let world = world();
+    let app = |version: &str, storage: &str, days: u8| {
+        json!({ "Db": resource("AWS::RDS::DBInstance", &json!({
+            "DBInstanceIdentifier": "upgraded", "DBInstanceClass": "db.t4g.micro", "Engine": "postgres", "MasterUsername": "shop",
+            "ManageMasterUserPassword": true, "EngineVersion": version, "AllocatedStorage": storage, "BackupRetentionPeriod": days,
+        })) })
+    };
+    let settings = || {
+        let request = json!({ "TypeName": "AWS::RDS::DBInstance", "Identifier": "upgraded" });
+        let found = world.aws.api().json(Json::CloudControl, "GetResource", &request).unwrap();
+        let model: Value = found["ResourceDescription"]["Properties"].as_str().unwrap().parse().unwrap();
+        json!([model["EngineVersion"], model["AllocatedStorage"], model["BackupRetentionPeriod"]])
+    };
+    world.deploy(Stack::with("Upgraded", &app("16.3", "20", 1)));
+
+    let result = world.result(&roll_back(&world, "Upgraded", app("16.4", "40", 7)));
+    assert!(result["warnings"].to_string().contains("AWS cannot lower it"), "{result}");
+    assert_eq!(settings(), json!(["16.4", "40", 1]));
+
+    world.deploy(Stack::with("Upgraded", &app("16.3", "20", 2)));
+    assert_eq!(settings(), json!(["16.4", "40", 2]));
+    world.try_deploy(Stack::with("Upgraded", &app("16.2", "20", 2))).refused("ProvisioningFailed");
 }

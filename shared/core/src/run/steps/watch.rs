@@ -177,8 +177,7 @@ mod tests {
         };
         assert_eq!(hint(Outcome::NotStarted, &[]), RollbackReport::SUCCESS);
         assert!(
-            hint(Outcome::DeletesPending, &[])
-                .starts_with("the rollback is not complete in Db (us-east-1):")
+            hint(Outcome::DeletesPending, &[]).starts_with("the rollback is not complete in Db (us-east-1):")
         );
         assert!(hint(Outcome::RolledBack, &[key("Api")]).contains("not the earlier one"));
     }

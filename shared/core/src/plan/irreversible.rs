@@ -1,0 +1,48 @@
+//! Some changes have no way back, such as a newer version of a database. As in CloudFormation, a rollback skips them, and the
+//! record gets the earlier values, so that the earlier app deploys.
+
+use serde_json::Value;
+
+use crate::resource_types::facts;
+use crate::{json, schema};
+
+/// Whether a patch sets a property that AWS never lowers.
+pub fn sets_any(type_name: &str, patch: &[Value]) -> bool {
+    patch.iter().filter_map(schema::patched).any(|name| facts(type_name).only_grows.contains(&name.as_str()))
+}
+
+/// Returns the property that an operation of a patch would lower, although AWS refuses that.
+pub fn lowered(type_name: &str, live: &Value, operation: &Value) -> Option<String> {
+    let name =
+        schema::patched(operation).filter(|name| facts(type_name).only_grows.contains(&name.as_str()))?;
+
+    let first_difference =
+        numbers(&operation["value"]).into_iter().zip(numbers(&live[&name])).find(|(new, old)| new != old);
+    first_difference.is_some_and(|(new, old)| new < old).then_some(name)
+}
+
+fn numbers(value: &Value) -> Vec<u64> {
+    let text = json::scalar(value).unwrap_or_default();
+    text.split(|letter: char| !letter.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        for (live, wanted, is_lowered) in [
+            ("16.10", "16.9", true),
+            ("16.9", "16.10", false),
+            ("8.0.35", "8.0", false),
+            ("8.0.mysql_aurora.3.08.0", "8.0.mysql_aurora.3.04.1", true),
+        ] {
+            let operation = json!({ "op": "add", "path": "/EngineVersion", "value": wanted });
+            let found = lowered("AWS::RDS::DBInstance", &json!({ "EngineVersion": live }), &operation);
+            assert_eq!(found.is_some(), is_lowered, "{live} to {wanted}");
+        }
+    }
+}
