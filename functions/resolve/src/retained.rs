@@ -4,7 +4,7 @@ use cdkd_aws::Invocation;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::plan::restoration::{Earlier, Restoration};
-use cdkd_core::plan::undone_creates::retained_under;
+use cdkd_core::plan::retained::retained_under;
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::state::ResourceState;
@@ -28,7 +28,7 @@ async fn is_gone(invocation: &Invocation, key: &RecordKey, state: &ResourceState
     matches!(invocation.aws.cloud_control.of(&key.region).read(&type_name, &identifier).await, Ok(None))
 }
 
-/// Lets a plan take back what rollbacks have retained under the names that it needs. Only then is the history read.
+/// Lets a plan take back what its stack has retained under the names that it needs. Only then is the history read.
 pub(crate) async fn take_back(
     invocation: &Invocation,
     stack: &UnplannedStack,
@@ -41,10 +41,13 @@ pub(crate) async fn take_back(
     let revisions = invocation.state.revisions(stack.key());
     let keys = revisions.history().await?.entries;
     let entries = Error::collect(each(&keys, |key| revisions.read_entry(key)).await)?;
-    let retained: Vec<&ResourceState> =
-        keys.iter().zip(&entries).flat_map(|(key, entry)| entry.undone_creates(key.occasion)).collect();
+    let retained: Vec<_> =
+        keys.iter().zip(&entries).flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
     for (id, state) in retained_under(&names, &retained) {
-        if !is_gone(invocation, stack.key(), &state).await {
+        // The entry of a run that has failed also lists what is still on record.
+        let mut recorded = stack.record.resources().chain(stack.record.pending_states());
+        let is_on_record = recorded.any(|(_, other)| other.has_same_id(&state));
+        if !is_on_record && !is_gone(invocation, stack.key(), &state).await {
             plan.take_back(&id, state);
         }
     }

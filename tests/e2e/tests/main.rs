@@ -101,5 +101,6 @@ mod uploads;
 mod verify;
 mod waits;
 mod watch;
+mod ways_on;
 mod weak_references;
 mod webapp;

@@ -176,8 +176,9 @@ impl<'d> Deploy<'d> {
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
         finish!(engine.discard_unfinished(target.logical_id).await?);
         let making = if step.before.is_some() { Work::Replace } else { Work::Create };
-        if let Some(end) = Box::pin(self.restore(step, target)).await? {
-            return Ok(end.did(making));
+        if let Some(earlier) = Box::pin(self.planned_return(step, target)).await? {
+            let current = engine.resource(target.logical_id);
+            return Ok(Box::pin(engine.take_back(target, earlier, current.as_ref())).await?.did(making));
         }
         let Some(state) = engine.resource(target.logical_id) else {
             return Ok(self.create(step, target, None).await?.did(making));

@@ -4,17 +4,16 @@ use serde_json::{Value, json};
 
 use super::apply::Deploy;
 use super::engine::{Engine, RecordedResource, finish, put};
-use super::stages::served_stage;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::json::strings;
 use crate::plan::identity::{self, Described, ResourceIdentity};
 use crate::plan::ownership::{can_be_marked, has_generated_id};
-use crate::plan::{self, RequiredChange, Step};
+use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::rollback::pending;
-use crate::provider::{ProviderKind, Subject, choose};
+use crate::provider::ProviderKind;
 use crate::references::extract::digest;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
@@ -62,14 +61,15 @@ impl Deploy<'_> {
         };
         Box::pin(engine.check_departures(target.logical_id, &is_displaced)).await?;
         let is_outdated = |state: &ResourceState| {
-            step.is_forced() || self.is_outdated(target, state) || is_displaced(state)
+            step.is_forced()
+                || self.is_outdated(target, state)
+                || is_displaced(state)
+                || self.plan.spared_leftovers.has(target.logical_id, state)
         };
         if let Some(earlier) = engine.revivable(target, &is_outdated).await? {
-            let state = target.noted(&earlier.state);
-            let revived = vec![put(target.logical_id, state.clone())];
-            engine.change([earlier.leaves(), revived, later].concat()).await?;
-            return engine.update(target, &state).await;
+            return engine.take_back(target, earlier, old).await;
         }
+
         let steps = self.plan.steps().filter(|step| step.logical_id == target.logical_id);
         let planned = steps.filter_map(|step| step.before.clone());
         // The remnant of a part has another type, and was never the resource of this logical id.
@@ -118,38 +118,6 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Returns a resource that a failed deploy has replaced, if it can be what the template asks for again. It still has its data,
-    /// and may have the only name that the template allows. No update can help a snapshot that `is_outdated`.
-    async fn revivable(
-        &self,
-        target: &Target<'_>,
-        is_outdated: &dyn Fn(&ResourceState) -> bool,
-    ) -> Result<Option<RecordedResource>> {
-        if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
-            return Ok(None);
-        }
-        for earlier in self.resources_of(target.logical_id) {
-            let state = &earlier.state;
-            let fits = earlier.is_pending
-                && earlier.remnant().is_none()
-                && state.resource_type() == target.type_name()
-                && !state.is_unfinished()
-                && !is_outdated(state)
-                // Only a create takes the stage.
-                && served_stage(state).is_none()
-                && !choose(Subject::Existing(state)).is_opaque()
-                && !matches!(target.required_change(state), RequiredChange::Replace { .. })
-                && !target.schema.may_replace(state.properties(), &target.desired);
-            if fits
-                && let Some(state) = self.confirm(&earlier).await?
-                && self.read(&state, target.type_name(), &self.identifier(&state)).await?.is_some()
-            {
-                return Ok(Some(RecordedResource { state, ..earlier }));
-            }
-        }
-        Ok(None)
-    }
-
     /// Creates a resource. The changes `later` are made when its state goes on record.
     pub(super) async fn create(
         &self,

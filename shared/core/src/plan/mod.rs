@@ -33,6 +33,7 @@ mod release;
 mod removed;
 mod replacement;
 pub mod restoration;
+pub mod retained;
 pub(crate) mod rights;
 mod rotation;
 pub mod show;
@@ -40,7 +41,6 @@ pub mod snapshots;
 mod tags;
 #[cfg(test)]
 mod tests;
-pub mod undone_creates;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -251,8 +251,8 @@ pub struct Plan {
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
     pub retired: RetiredExports,
-    /// The resources that a rollback has retained, and that steps take back instead of creating them.
-    pub undone_creates: undone_creates::UndoneCreates,
+    /// The resources that the stack has retained, and that steps take back instead of creating them.
+    pub taken_back: retained::RetainedResources,
     pub spared_leftovers: leftovers::SparedLeftovers,
     /// Whether a stack before this one may just have changed permissions (requirement P25).
     pub follows_permissions: bool,
@@ -288,7 +288,7 @@ impl Plan {
             moved: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),
-            undone_creates: BTreeMap::new(),
+            taken_back: BTreeMap::new(),
             spared_leftovers: leftovers::SparedLeftovers::default(),
             follows_permissions: false,
             awaits_dependents: false,

@@ -141,10 +141,6 @@ pub struct Checker {
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The stacks that have ever had each resource, by its serial.
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
-    /// The serials of the resources that a stack has had when it was rolled back.
-    rolled_back: BTreeSet<u64>,
-    /// The serials of the resources that a deploy has created which has not come to its end.
-    unpublished: BTreeSet<u64>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
     /// The serials of the resources that were taken over as they are.
@@ -351,9 +347,6 @@ impl Checker {
             if let Ok(serial) = change.result {
                 self.owners.insert(serial, change.actor.stack.chars().take(1).collect());
                 self.former_owners.insert(serial, change.actor.stack.chars().take(1).collect());
-                if runs.iter().any(|run| !run.has_succeeded()) {
-                    self.unpublished.insert(serial);
-                }
             }
         }
         self.may_stay.extend(&account.cloud.borrow().retained);
@@ -381,12 +374,12 @@ impl Checker {
                 if intent.moves && !owners.is_disjoint(&members) {
                     owners.extend(&intent.stacks);
                 }
-                // A rollback takes back what its stacks have left in AWS, and a deploy what a rollback has left.
+                // A run may take back what its stacks have left in AWS.
                 let was_own = self
                     .former_owners
                     .get(&resource.serial)
                     .is_some_and(|owners| !owners.is_disjoint(&members));
-                let may_return = intent.is_rollback() || self.rolled_back.contains(&resource.serial);
+                let may_return = intent.command != Command::Destroy;
                 // A stack keeps its claim while it has a journal, although that may be about something else.
                 let has_journal =
                     |owner: &StackName| STACKS.contains(owner) && self.view.stack(*owner).has_journal;
@@ -397,15 +390,6 @@ impl Checker {
                     owners.extend(&intent.stacks);
                     // A follower takes back only what was its own.
                     owners.extend(&self.former_owners[&resource.serial] & &members);
-                }
-                // A deploy also takes back what a failed one has created, and a later one has let go of.
-                if self.unpublished.contains(&resource.serial) && owners.is_empty() && was_own {
-                    let has_it =
-                        |stack: &&StackName| after.stack(**stack).ids.values().any(|listed| listed == id);
-                    owners.extend(members.iter().filter(has_it));
-                }
-                if intent.is_rollback() && !owners.is_disjoint(&members) {
-                    self.rolled_back.insert(resource.serial);
                 }
                 owners.extend(intent.adopted.get(id));
                 self.adopted.extend(intent.adopted.get(id).map(|_| resource.serial));

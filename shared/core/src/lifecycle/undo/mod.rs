@@ -214,4 +214,8 @@ fn earlier_delete<'p>(plan: &'p Plan, id: &str, state: &ResourceState) -> Option
 /// Whether the run has taken a resource of an earlier deploy into use again, and so has not created it.
 fn has_returned(plan: &Plan, id: &str, state: &ResourceState) -> bool {
     plan.step(id).is_ok_and(|step| step.restores.as_deref() == Some(state.physical_id()))
+        || plan
+            .taken_back
+            .get(id)
+            .is_some_and(|left| left.has_same_id(state) && left.token() == state.token())
 }

@@ -14,6 +14,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::plan::ownership::has_generated_id;
 use crate::plan::restoration::{ResourceIdentities, identity_of, published_resources};
+use crate::plan::retained::Retained;
 use crate::plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
 use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, RunKind};
@@ -112,16 +113,25 @@ impl Entry {
 }
 
 impl StoredEntry {
-    /// Returns the resources that were to leave the stack and stay in AWS because their create was undone: by this run if it is a
-    /// rollback, or else by that of a failed deploy, so that no revision has had them.
-    pub fn undone_creates(&self, kind: RunKind) -> impl Iterator<Item = &ResourceState> {
-        let is_undone = move |identity: &String| {
-            kind == RunKind::Rollback
-                || self.found.as_ref().is_some_and(|found| found.values().all(|other| other != identity))
-        };
-        self.removed.iter().filter_map(move |(identity, removal)| match removal {
-            Removal::Retained(state) if is_undone(identity) => Some(&**state),
-            _ => None,
+    /// Returns the resources that were to leave the stack and stay in AWS. What a redeploy has released belongs to nobody.
+    pub fn retained(&self, kind: RunKind) -> impl Iterator<Item = Retained<'_>> {
+        self.removed.iter().filter_map(move |(identity, removal)| {
+            let Removal::Retained(state) = removal else { return None };
+            let published =
+                self.found.iter().flatten().find(|(_, other)| *other == identity).map(|(id, _)| id);
+            if kind == RunKind::Redeploy && (published.is_some() || self.found.is_none()) {
+                return None;
+            }
+
+            let change = self
+                .entry
+                .changes
+                .iter()
+                .find(|change| change.retained.as_deref() == Some(state.physical_id()));
+            Some(Retained {
+                id: published.or(change.map(|change| &change.logical_id)).map(String::as_str),
+                state,
+            })
         })
     }
 

@@ -14,7 +14,7 @@ use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::plan::leftovers::SparedLeftovers;
 use crate::plan::masked_responses::RestoredResponses;
-use crate::plan::undone_creates::UndoneCreates;
+use crate::plan::retained::RetainedResources;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
@@ -74,7 +74,7 @@ pub struct PlanDocument {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
     #[serde(default, rename = "undoneCreates", skip_serializing_if = "BTreeMap::is_empty")]
-    pub undone_creates: UndoneCreates,
+    pub taken_back: RetainedResources,
     #[serde(default, rename = "sparedLeftovers", skip_serializing_if = "crate::input::options::is_default")]
     pub spared_leftovers: SparedLeftovers,
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
@@ -131,7 +131,7 @@ impl PlanDocument {
             untraced: plan.untraced,
             inferred: plan.inferred,
             restored_responses: plan.restored_responses,
-            undone_creates: plan.undone_creates,
+            taken_back: plan.taken_back,
             spared_leftovers: plan.spared_leftovers,
             moved: plan.moved,
             proxy: plan.proxy,
@@ -174,7 +174,7 @@ impl PlanDocument {
             untraced: self.untraced,
             inferred: self.inferred,
             restored_responses: self.restored_responses,
-            undone_creates: self.undone_creates,
+            taken_back: self.taken_back,
             spared_leftovers: self.spared_leftovers,
             moved: self.moved,
             proxy: self.proxy,

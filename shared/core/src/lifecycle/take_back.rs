@@ -1,5 +1,5 @@
-//! Takes the resource of an earlier deploy into use again, as the plan of a [rollback](crate::plan::restoration) says, or one that
-//! a [rollback has retained](crate::plan::undone_creates).
+//! Takes an earlier resource into use again instead of creating one. It may wait for its delete, be
+//! [retained](crate::plan::retained), or be the one that a [rollback](crate::plan::restoration) names.
 
 use serde_json::Value;
 
@@ -7,6 +7,7 @@ use super::apply::Deploy;
 use super::create::superseded;
 use super::engine::{Engine, RecordedResource, put};
 use super::host::Reach;
+use super::stages::served_stage;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
@@ -15,32 +16,48 @@ use crate::plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_i
 use crate::plan::restoration::{Earlier, no_longer_fits};
 use crate::plan::{RequiredChange, Step};
 use crate::protocol::call::{End, attributes};
+use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
+use crate::safeguard::Safeguard;
 use crate::state::ResourceState;
 
+/// An earlier resource that exists, and that is still the stack's own.
+pub(super) struct Returning {
+    state: ResourceState,
+    /// Its pending delete, unless it has left the record.
+    pending: Option<RecordedResource>,
+}
+
 impl Deploy<'_> {
-    /// Gives a logical id its earlier resource. Returns `None` if the step has none, it is back already, or it is gone after all.
-    pub(super) async fn restore(&self, step: &Step, target: &Target<'_>) -> Result<Option<End>> {
+    /// Returns the earlier resource that the plan has for a step, unless it is back already, is gone or does not fit.
+    pub(super) async fn planned_return(&self, step: &Step, target: &Target<'_>) -> Result<Option<Returning>> {
         let engine = self.engine;
         let id = target.logical_id;
-        let Some(physical_id) = &step.restores else { return Ok(None) };
+        let retained = self.plan.taken_back.get(id);
+        if step.restores.is_none() && retained.is_none() {
+            return Ok(None);
+        }
+
         let record = engine.record().clone();
-        let undone_create = self.plan.undone_creates.get(id);
-        let earlier = match undone_create {
+        let earlier = match retained {
             Some(left) if record.view(id).is_some_and(|state| state.has_same_id(left)) => None,
+            Some(left) if matches!(target.required_change(left), RequiredChange::Replace { .. }) => None,
             Some(left) => Some(Earlier::Retained(left)),
             None => self.restoration.and_then(|restoration| restoration.earlier(id, &record)),
         };
-        let (found, mut changes) = match earlier {
-            None => return Ok(None),
-            Some(Earlier::Retained(left)) => (engine.find_retained(target, left).await?, Vec::new()),
-            Some(Earlier::Pending(place, state)) => {
-                let pending = RecordedResource::pending(place, state);
+        let Some(earlier) = earlier else { return Ok(None) };
+
+        let physical_id = earlier.state().physical_id();
+        let found = match earlier {
+            Earlier::Retained(left) => {
+                engine.find_retained(target, left).await?.map(|state| Returning { state, pending: None })
+            }
+            Earlier::Pending(place, state) => {
                 engine.check_departures(place, &|other| !other.has_same_id(state)).await?;
-                (engine.find_pending(&pending).await?.map(|state| target.noted(&state)), pending.leaves())
+                engine.find_pending(target, &RecordedResource::pending(place, state)).await?
             }
         };
-        let Some(state) = found else {
+        let Some(returning) = found else {
             engine.log.warn(
                 id,
                 format!("`{id}` cannot get `{physical_id}` back, because that has been deleted since"),
@@ -49,36 +66,82 @@ impl Deploy<'_> {
         };
         // If the earlier resource no longer fits the template, the step goes on without it. But a rollback
         // must not put an empty resource in the place of one with data.
-        match target.required_change(&state) {
-            RequiredChange::Replace { .. } if undone_create.is_some() || !holds_data(target.type_name()) => {
-                return Ok(None);
+        match target.required_change(&returning.state) {
+            RequiredChange::Replace { .. } if retained.is_some() || !holds_data(target.type_name()) => {
+                Ok(None)
             }
-            RequiredChange::Replace { because } if earlier.is_some_and(Earlier::is_dispensable) => {
+            RequiredChange::Replace { because } if earlier.is_dispensable() => {
                 let because = because.join(", ");
                 engine.log.warn(
                     id,
                     format!("`{id}` does not get `{physical_id}` back, because it has another {because} now"),
                 );
-                return Ok(None);
+                Ok(None)
             }
             RequiredChange::Replace { because } => {
-                return Err(no_longer_fits(&state, &because).detail("logicalId", id));
+                Err(no_longer_fits(&returning.state, &because).detail("logicalId", id))
             }
-            _ => {}
+            _ => Ok(Some(returning)),
         }
-        changes.push(put(id, state.clone()));
-        changes.extend(record.view(id).map(|current| superseded(target, current)));
-        engine.change(changes).await?;
-        engine.update(target, &state).await.map(Some)
     }
 }
 
 impl Engine<'_> {
-    /// Returns the state of a resource that waits for its delete, unless it is gone.
-    async fn find_pending(&self, pending: &RecordedResource) -> Result<Option<ResourceState>> {
+    /// Gives a logical id an earlier resource with the desired properties, in the place of `current`. Every return passes this function.
+    pub(super) async fn take_back(
+        &self,
+        target: &Target<'_>,
+        returning: Returning,
+        current: Option<&ResourceState>,
+    ) -> Result<End> {
+        let Returning { state, pending } = returning;
+
+        let mut changes = pending.map(|pending| pending.leaves()).unwrap_or_default();
+        changes.push(put(target.logical_id, state.clone()));
+        changes.extend(current.map(|current| superseded(target, current)));
+        self.change(changes).await?;
+
+        self.update(target, &state).await
+    }
+
+    /// Returns a resource that a failed deploy has replaced, if it can be what the template asks for again. It still has its data,
+    /// and may have the only name that the template allows. No update can help a snapshot that `is_outdated`.
+    pub(super) async fn revivable(
+        &self,
+        target: &Target<'_>,
+        is_outdated: &dyn Fn(&ResourceState) -> bool,
+    ) -> Result<Option<Returning>> {
+        if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
+            return Ok(None);
+        }
+        for earlier in self.resources_of(target.logical_id) {
+            let state = &earlier.state;
+            let fits = earlier.is_pending
+                && earlier.remnant().is_none()
+                && state.resource_type() == target.type_name()
+                && !state.is_unfinished()
+                && !is_outdated(state)
+                // Only a create takes the stage.
+                && served_stage(state).is_none()
+                && !choose(Subject::Existing(state)).is_opaque()
+                && !matches!(target.required_change(state), RequiredChange::Replace { .. })
+                && !target.schema.may_replace(state.properties(), &target.desired);
+            if fits && let Some(returning) = self.find_pending(target, &earlier).await? {
+                return Ok(Some(returning));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns a resource that waits for its delete, unless it is gone.
+    async fn find_pending(
+        &self,
+        target: &Target<'_>,
+        pending: &RecordedResource,
+    ) -> Result<Option<Returning>> {
         let Some(state) = self.confirm(pending).await? else { return Ok(None) };
         let live = self.read(&state, state.resource_type(), &self.identifier(&state)).await?;
-        Ok(live.map(|_| state))
+        Ok(live.map(|_| Returning { state: target.noted(&state), pending: Some(pending.clone()) }))
     }
 
     /// Returns the state of a resource that has left the record, unless it is gone. It says which properties have changed since.
