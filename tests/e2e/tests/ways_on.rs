@@ -39,3 +39,19 @@ fn a_feature_that_is_merged_again_gets_its_retained_resources_back() {
         assert!(shown.contains(&url) && has_marker(&world, "Merged", id, &url), "{id}: {shown}");
     }
 }
+
+#[test]
+fn the_hint_names_a_resource_that_was_deleted_by_hand_and_reverts_only_its_stack() {
+    let world = world();
+    let api = world.aws.api();
+    let mut resources = json!({ "Letters": { "Type": QUEUE } });
+    world.deploy(stack("ByHand", resources.clone()));
+    api.json(Json::Sqs, "DeleteQueue", &json!({ "QueueUrl": world.physical_id("ByHand", "Letters") }))
+        .unwrap();
+
+    let redrive =
+        json!({ "deadLetterTargetArn": { "Fn::GetAtt": ["Letters", "Arn"] }, "maxReceiveCount": 3 });
+    resources["Jobs"] = resource(QUEUE, &json!({ "RedrivePolicy": redrive }));
+    let hint = world.try_deploy(stack("ByHand", resources)).refused("ProvisioningFailed")["hint"].to_string();
+    assert!(hint.contains("`Letters`") && hint.contains("cdkdctl drift ByHand --revert"), "{hint}");
+}

@@ -16,6 +16,7 @@ mod host;
 mod imports;
 mod leftovers;
 mod masked;
+mod missing;
 mod moves;
 mod neighbours;
 mod offers;

@@ -103,6 +103,20 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
+        Ok(match Box::pin(self.apply_or_undo(tree, plan, options)).await? {
+            Worked::Failed(error, left) => {
+                Worked::Failed(Box::pin(self.with_missing_resource(plan, error)).await, left)
+            }
+            worked => worked,
+        })
+    }
+
+    async fn apply_or_undo(
+        &self,
+        tree: &StackTree<'_>,
+        plan: &Plan,
+        options: &DeployOptions<'_>,
+    ) -> Result<Worked> {
         if plan.follows_permissions {
             self.permissions_changed.set(self.host.now());
         }

@@ -254,7 +254,7 @@ pub(crate) fn failed_call(
             "this error comes from the handler of the custom resource; see its log for details"
         }
         "NotFound" if operation == Operation::Update => {
-            "if the resource was deleted by hand, `cdkdctl drift --revert` creates it again"
+            "if the resource was deleted by hand, `cdkdctl drift STACK --revert` creates it again"
         }
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message comes from the AWS service; correct the cause and start the run again",
@@ -267,7 +267,7 @@ pub(crate) fn failed_call(
         Code::ProvisioningFailed,
         format!("could not {} `{logical_id}`{of} ({}): {code}: {message}", operation.name(), type_name),
     )
-    .hint(hint.replace("STACK --retain ID", &format!("{} --retain {logical_id}", key.stack)))
+    .hint(hint.replace("STACK", key.stack.as_str()).replace("--retain ID", &format!("--retain {logical_id}")))
     .detail("logicalId", logical_id)
     .detail("type", type_name)
     .detail("operation", operation.name())
