@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::drift::observations;
+use cdkd_core::drift::settings::properties_that_name;
 use cdkd_core::plan::live::compare::changed_properties;
 use cdkd_core::plan::live::owners::accept_items;
 use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::run::Run;
-use cdkd_core::state::{Change, Deploy, ResourceState};
+use cdkd_core::state::{Change, Deploy, Record, ResourceState};
 use cdkd_core::{Result, schema};
 
 use crate::check::{Checker, Seen, observed_of, resources};
@@ -85,7 +86,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         Some(state) => Change::Put { logical_id: logical_id.to_owned(), state },
         None => Change::Remove { logical_id: logical_id.to_owned() },
     };
-    let changes: Vec<Change> = states.into_iter().map(change).collect();
+    let mut changes: Vec<Change> = states.into_iter().map(change).collect();
+    changes.extend(lost_settings(&records.record, &changes));
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
         if let Some(mut deploy) = records.record.deploy() {
@@ -97,4 +99,24 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let place = observations::place(&checker.invocation.settings.prefix, checker.key);
     let bucket = &checker.invocation.state;
     bucket.change_derived(&place, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
+}
+
+/// Returns the changes that make the handlers of custom resources work again on what was deleted.
+fn lost_settings(record: &Record, changes: &[Change]) -> Vec<Change> {
+    let deleted = changes.iter().filter_map(|change| match change {
+        Change::Remove { logical_id } => Some((logical_id, record.view(logical_id)?)),
+        _ => None,
+    });
+
+    let mut lost = Vec::new();
+    for (logical_id, recorded) in record.resources() {
+        let names: Vec<&str> =
+            deleted.clone().flat_map(|(id, gone)| properties_that_name(recorded, id, gone)).collect();
+        if !names.is_empty() {
+            let mut state = recorded.clone();
+            state.add_changed_by_hand(names);
+            lost.push(Change::Put { logical_id: logical_id.to_owned(), state });
+        }
+    }
+    lost
 }

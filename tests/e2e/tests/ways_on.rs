@@ -55,3 +55,53 @@ fn the_hint_names_a_resource_that_was_deleted_by_hand_and_reverts_only_its_stack
     let hint = world.try_deploy(stack("ByHand", resources)).refused("ProvisioningFailed")["hint"].to_string();
     assert!(hint.contains("`Letters`") && hint.contains("cdkdctl drift ByHand --revert"), "{hint}");
 }
+
+#[test]
+fn a_bucket_that_is_created_again_gets_its_notifications_again() {
+    let world = world();
+    let api = world.aws.api();
+    let handler = Handler::new(&world, "notifies-again", |event| Some(success(event, "one", &json!({}))));
+    let notifications = json!({ "ServiceToken": handler.token, "BucketName": { "Ref": "Files" } });
+    world.deploy(stack(
+        "Notifying",
+        json!({
+            "Files": { "Type": "AWS::S3::Bucket" },
+            "Notifications": resource("Custom::S3BucketNotifications", &notifications),
+        }),
+    ));
+
+    let bucket = world.physical_id("Notifying", "Files");
+    assert!(
+        api.rest("s3", "DELETE".parse().unwrap(), &format!("/{bucket}"), &[], &[])
+            .unwrap()
+            .status
+            .is_success()
+    );
+    run(api, &["drift", "Notifying", "--revert", "--yes"]).shows("Notifying");
+
+    let last = handler.seen().pop().unwrap();
+    assert_eq!([&last["RequestType"], &last["ResourceProperties"]["BucketName"]], ["Update", &bucket]);
+}
+
+#[test]
+fn a_revert_leaves_a_pending_delete_alone() {
+    let world = world();
+    let api = world.aws.api();
+    world.deploy(stack(
+        "OnlyDrift",
+        json!({ "Old": resource("AWS::S3::Bucket", &json!({ "BucketName": "only-drift" })) }),
+    ));
+    api.put_object("only-drift", "order", b"kept").unwrap();
+    world.try_deploy(stack("OnlyDrift", json!({}))).refused("ProvisioningFailed");
+    assert!(
+        api.rest("s3", "DELETE".parse().unwrap(), "/only-drift/order", &[], &[]).unwrap().status.is_success()
+    );
+
+    let change =
+        json!({ "Name": world.physical_id("OnlyDrift", "P"), "Value": "by hand", "Overwrite": true });
+    api.json(Json::Ssm, "PutParameter", &change).unwrap();
+    run(api, &["drift", "OnlyDrift", "--revert", "--yes"]).shows("OnlyDrift");
+
+    assert_eq!(world.held("OnlyDrift"), "deployed");
+    assert!(api.list_objects("only-drift", "").is_ok());
+}

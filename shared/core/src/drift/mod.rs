@@ -12,4 +12,5 @@
 
 pub mod observations;
 pub mod report;
+pub mod settings;
 pub mod steps;

@@ -14,7 +14,7 @@ use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 
 /// How the preview of a value begins that is not known yet.
-const UNKNOWN: &str = "(known after";
+pub(crate) const UNKNOWN: &str = "(known after";
 
 /// The resources that a plan takes back, by their ids.
 pub type RetainedResources = BTreeMap<String, ResourceState>;

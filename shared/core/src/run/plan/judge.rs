@@ -138,7 +138,11 @@ impl Judge<'_> {
             prepared.follows_permissions = after_permissions.contains(stack.key());
             let errors = plan.check_consumers(deployment, self.around, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
-            let removal = if task.requests.only_forgets { check_forgetting(stack.plan()) } else { Ok(()) };
+            let removal = if task.requests.only_forgets {
+                check_forgetting(stack.plan())
+            } else {
+                deployment.stack.check_revert(stack.plan())
+            };
             let repeat = || deployment.stack.check_repeat(&deployment.planned);
             self.verdict.refuse_stack(stack.key(), removal.and_then(|()| repeat()).err());
             if prepared != PreparedStack::default() {

@@ -5,6 +5,7 @@ use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::leftovers::{SparedLeftovers, stuck};
+use crate::plan::retained::UNKNOWN;
 use crate::plan::{Operation, Plan, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
@@ -45,10 +46,51 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
+    /// Whether the run is only to undo accepted drift.
+    fn is_revert(&self) -> bool {
+        let config = &self.stack.inputs.config;
+        config.repeated_revision.is_some()
+            && config.reason != StackReason::Follower
+            && config.parameters.run.is_empty()
+            && !self.only_forgets
+            && self.recreate.is_empty()
+            && self.record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
+    }
+
+    /// Refuses a revert that would change a resource which has not drifted, and which uses none that has.
+    ///
+    /// # Errors
+    /// Returns `RevisionMismatch`.
+    pub fn check_revert(&self, plan: &Plan) -> Result<()> {
+        if !self.is_revert() {
+            return Ok(());
+        }
+
+        let is_unexplained = |step: &&Step| {
+            let has_drifted = step.before.as_ref().is_some_and(|state| {
+                state.stack().is_some()
+                    || step.operation == Operation::Update && (state.may_deviate() || state.is_doubtful())
+            });
+            // A producer in the same run may get a resource anew.
+            let follows = !step.needs.is_empty() || step.desired.to_string().contains(UNKNOWN);
+            matches!(step.operation, Operation::Update | Operation::Replace) && !has_drifted && !follows
+        };
+        let Some(step) = plan.applies.iter().find(is_unexplained) else { return Ok(()) };
+
+        let message = format!(
+            "the drift of {} cannot be reverted alone, because that would also change {} of `{}`",
+            self.key(),
+            step.why.join(", "),
+            step.id
+        );
+        Err(Error::new(Code::RevisionMismatch, message)
+            .hint("deploy its app, which shows these changes and also reverts the drift"))
+    }
+
     /// Takes the leftovers out of the plan of a run that is not meant to delete them.
     pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
         let given_up = &self.stack.inputs.config.given_up;
-        if !given_up.is_empty() {
+        if !given_up.is_empty() || self.is_revert() {
             plan.spared_leftovers = SparedLeftovers::all(&plan.deletes, &self.record, given_up);
         } else if self.only_forgets {
             plan.spared_leftovers = SparedLeftovers::only_stuck(&plan.deletes);
