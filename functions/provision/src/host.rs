@@ -7,6 +7,7 @@ use std::time::Duration;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_aws::{settings, system};
+use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Step;
@@ -59,7 +60,9 @@ pub(crate) struct AwsHost<'s> {
 
 impl<'s> AwsHost<'s> {
     pub fn new(context: &'s Context<'s>, records: StackRecordStore, config: &RunConfig) -> Self {
-        let triggers = config.deploy().ok().and_then(|task| task.guards.triggers.clone());
+        let triggers = config.deploy().ok().and_then(|task| {
+            task.guards.triggers.clone().or_else(|| task.watches_followers().then(RollbackTriggers::default))
+        });
         Self {
             context,
             exports: Exports {

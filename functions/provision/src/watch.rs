@@ -47,6 +47,6 @@ impl<'s> Watch<'s> {
         let Session { invocation, run, .. } = self.session;
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
         let Some(since) = prepared.watched_since else { return Ok(None) };
-        alarms::first_problem(invocation, triggers, Some(since)).await
+        alarms::first_problem(invocation, prepared.triggers.as_ref().unwrap_or(triggers), Some(since)).await
     }
 }

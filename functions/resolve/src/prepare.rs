@@ -95,6 +95,7 @@ pub(crate) async fn deploy(
         staged: staged.map(|stack| stack.key().clone()).collect(),
         moves: plan.moves.decided,
         watched_since,
+        triggers: plan.guards.triggers,
         locks: invocation.runs.documents(run).known_locks(),
         ..Prepared::new(&run.execution, &plan.dropped, prepared)
     };

@@ -361,3 +361,26 @@ fn all_stacks_are_restored_although_a_new_bucket_cannot_be_deleted() {
     assert_eq!([world.held("FullA"), world.held("FullB")], ["good"; 2]);
     world.deploy(app("good", json!({})));
 }
+
+#[test]
+fn the_alarm_of_a_follower_undoes_the_deploy_of_its_producer() {
+    let world = world();
+    let alarm = Alarm::create(&world, "of-the-follower");
+    let source = |value: &str| {
+        let output = json!({ "Value": value, "Export": { "Name": "followed-value" } });
+        Stack::new(
+            "Followed",
+            &json!({ "Resources": { "P": setting(&json!(value)) }, "Outputs": { "Value": output } }),
+        )
+    };
+    world.deploy(source("good"));
+    world.deploy_with(consumer("Following", &["followed-value"]), alarm.input(0)).output();
+    world.deploy_with(consumer("Following", &["followed-value"]), alarm.input(1)).output();
+    let before = world.held("Following");
+
+    let execution =
+        start_watching(&world, source("bad"), json!({ "options": { "onExportChange": "follow" } }));
+    alarm.go_off();
+    rolled_back(&world, &execution);
+    assert_eq!([world.held("Followed"), world.held("Following")], ["good", &before]);
+}

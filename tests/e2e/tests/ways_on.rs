@@ -105,3 +105,14 @@ fn a_revert_leaves_a_pending_delete_alone() {
     assert_eq!(world.held("OnlyDrift"), "deployed");
     assert!(api.list_objects("only-drift", "").is_ok());
 }
+
+#[test]
+fn a_resource_of_a_follower_is_recreated() {
+    let world = world();
+    world.deploy([producer("RenewP", &["renew-x"]), consumer("RenewC", &["renew-x"])]);
+    let before = world.parameters("RenewC");
+
+    let input = json!({ "recreate": ["RenewC.P"], "options": { "onExportChange": "follow" } });
+    world.deploy_with(producer("RenewP", &["renew-x"]), input).output();
+    assert_ne!(world.parameters("RenewC"), before);
+}

@@ -39,7 +39,7 @@ pub(crate) async fn watch(
     let now = settings::now();
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
-    let triggers = task.guards.triggers.clone().unwrap_or_default();
+    let triggers = prepared.triggers.as_ref().or(task.guards.triggers.as_ref()).cloned().unwrap_or_default();
     let until = until.unwrap_or(now + i64::from(triggers.monitoring_time_minutes) * 60_000);
     let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
     if alarm.is_none() {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::{Deployment, Paths, RunPlan, StackPlan, StackReason, Work};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
+use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::references::export_state::DroppedExports;
 use crate::references::imported::Imported;
@@ -68,7 +69,8 @@ impl<'c> RunPlanner<'c> {
         // clears it.
         let has_to_let_go = self.takes_away && stack.has_left_over_imports();
         let is_follower = stack.reason() == StackReason::Follower;
-        let may_stay_out = is_follower && !has_to_let_go && !self.moves.involve(&key);
+        let may_stay_out =
+            is_follower && !has_to_let_go && !self.moves.involve(&key) && stack.recreate.is_empty();
         match &planned {
             Ok(planned) if may_stay_out && self.certainty.is_current(&stack, planned) => {
                 self.leave_alone(key, None);
@@ -122,7 +124,15 @@ impl<'c> RunPlanner<'c> {
             let paths = paths.remove(stack.key()).unwrap_or_default();
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }
-        let plan = RunPlan::new(config, config.deploy()?.guards.clone(), stacks, moves);
+
+        let mut guards = config.deploy()?.guards.clone();
+        if config.deploy()?.watches_followers() {
+            let followers = stacks.iter().filter(|stack| stack.reason() == StackReason::Follower);
+            let theirs = followers.filter_map(|stack| stack.record().deploy()?.rollback_triggers);
+            guards.triggers = RollbackTriggers::together(theirs.chain(guards.triggers));
+        }
+
+        let plan = RunPlan::new(config, guards, stacks, moves);
         Ok(RunPlan { dropped, left_alone, ..plan })
     }
 }

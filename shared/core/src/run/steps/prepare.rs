@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
+use crate::input::triggers::RollbackTriggers;
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::DroppedExports;
 use crate::references::exports::{Difference, Why};
@@ -34,6 +35,9 @@ pub struct Prepared {
     /// If the run watches alarms: when none of them was in the state `ALARM`.
     #[serde(default, rename = "watchedSince", skip_serializing_if = "Option::is_none")]
     pub watched_since: Option<i64>,
+    /// The alarms of the run, with those of the stacks that follow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub triggers: Option<RollbackTriggers>,
     /// The stacks that an earlier run has left [staged](crate::state::Deploy::is_staged).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub staged: Vec<RecordKey>,
@@ -117,6 +121,7 @@ impl Prepared {
             moves: Vec::new(),
             locks: Vec::new(),
             watched_since: None,
+            triggers: None,
             staged: Vec::new(),
         }
     }

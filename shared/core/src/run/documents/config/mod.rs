@@ -319,6 +319,13 @@ impl DestroyTask {
 }
 
 impl DeployTask {
+    /// Whether the run deploys an app, and has stacks that may follow. The alarms of those that do count too.
+    pub fn watches_followers(&self) -> bool {
+        self.kind == RunKind::Deploy
+            && self.stacks.iter().any(|stack| stack.reason == StackReason::Follower)
+            && self.stacks.iter().any(|stack| stack.repeated_revision.is_none())
+    }
+
     /// Returns what a dry run has noted while it read the assembly, and what a deploy fails with at that point.
     pub fn refusals_as_errors(&self) -> Vec<Error> {
         self.refusals.iter().map(Cause::to_error).collect()
