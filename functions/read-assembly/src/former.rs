@@ -35,7 +35,8 @@ pub(crate) async fn add(
     for region in records.iter().map(|(key, _)| &key.region).collect::<BTreeSet<_>>() {
         let mapping = Mapping::new(&input.moves, &invocation.settings.account, region)?;
         let here = || records.iter().filter(|(key, _)| key.region == *region);
-        let mut pairs = mapping.sources(&here().map(|(key, _)| &key.stack).collect());
+        let selected = here().map(|(key, _)| &key.stack).collect();
+        let mut pairs = mapping.sources(&selected);
         for (key, record) in here() {
             pairs.extend(record.iter().flat_map(partners).map(|partner| (partner, key.stack.clone())));
         }
@@ -56,8 +57,11 @@ pub(crate) async fn add(
             });
             if mapping.concerns(&key.stack, &record) || is_unfinished {
                 let app = record.deploy().and_then(|deploy| deploy.app).map(|app| app.name);
-                let is_pruned =
-                    input.prune && app == input.app_name && !mapping.concerns(&key.stack, &record);
+                // A renamed stack has rules of its own for what is left, and a protected one may only be emptied.
+                let is_protected = record.deploy().is_some_and(|deploy| deploy.termination_protection);
+                let may_lose_rest = !mapping.concerns(&key.stack, &record)
+                    || mapping.only_takes_parts(&key.stack, &selected) && !is_protected;
+                let is_pruned = input.prune && app == input.app_name && may_lose_rest;
                 let outcome = if is_pruned { "destroyed" } else { "removed" };
                 selection.notices.push(format!(
                     "stack `{}` is included: the app no longer has it, and it is {outcome} once its resources have moved",

@@ -116,3 +116,18 @@ fn a_resource_of_a_follower_is_recreated() {
     world.deploy_with(producer("RenewP", &["renew-x"]), input).output();
     assert_ne!(world.parameters("RenewC"), before);
 }
+
+#[test]
+fn a_prune_deletes_what_a_mapping_does_not_move() {
+    let world = world();
+    let queue = json!({ "Type": QUEUE });
+    let first =
+        App::from([stack("PartOld", json!({ "Jobs": queue, "Rest": queue })), stack("PartNew", json!({}))]);
+    world.deploy_with(first, json!({ "appName": "parts" })).output();
+    let [jobs, rest] = ["Jobs", "Rest"].map(|id| mark(&world, "PartOld", id));
+
+    let moves = json!({ "account": world.aws.account(), "region": "us-east-1", "resources": { "PartOld.Jobs": "PartNew.Jobs" } });
+    let input = json!({ "appName": "parts", "prune": true, "moveResources": { "environments": [moves] } });
+    world.deploy_with(stack("PartNew", json!({ "Jobs": queue })), input).output();
+    assert!(has_marker(&world, "PartNew", "Jobs", &jobs) && !world.queue_lives(&rest));
+}

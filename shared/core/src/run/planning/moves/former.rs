@@ -75,7 +75,7 @@ impl Mover {
                 let new =
                     moved.or(departures.first().map(|(_, to)| to)).map_or("NEW", |to| to.stack.as_str());
                 let hint = format!(
-                    "list them too, keep the stack in the app, or delete them with `--prune` in the place of the file; to rename the stack and delete what `{new}` does not have, add \
+                    "list them too, keep the stack in the app, or delete them with `--prune`; to rename the stack and delete what `{new}` does not have, add \
                      `\"{name}\": \"{new}\"` to the file"
                 );
                 ("no move takes".to_owned(), hint)

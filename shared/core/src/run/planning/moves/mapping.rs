@@ -107,4 +107,10 @@ impl Mapping {
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)
             || self.own.iter().any(|entry| entry.from.stack == *stack && is_open(entry))
     }
+
+    /// Whether the mapping only takes single resources out of a stack, and all of them into these stacks.
+    pub fn only_takes_parts(&self, stack: &StackName, into: &BTreeSet<&StackName>) -> bool {
+        let mut entries = self.own.iter().filter(|entry| entry.from.stack == *stack);
+        entries.all(|entry| !entry.renames_stack() && into.contains(&entry.to.stack))
+    }
 }
