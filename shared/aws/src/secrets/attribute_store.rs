@@ -52,8 +52,8 @@ impl SecretReader {
         store: &str,
     ) -> Result<Map<String, Value>> {
         let place = (self.region.clone(), probed.secret.to_owned(), None, None);
-        let probes = self.secret(&place, probed.secret).await?;
-        self.edit_store(store, |store| probed.conceal(probes.plain.reveal(), store)).await
+        let fetched = self.secret(&place, probed.secret).await?;
+        self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }
 
     /// Reads the attributes in a text, and returns that in Base64.

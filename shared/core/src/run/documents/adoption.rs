@@ -174,7 +174,7 @@ impl ProbedResource<'_> {
                 Visibility::Secret => false,
             };
             edit_strings(&mut value, &mut |text| {
-                *text = store.conceal_parts(text, &used.delimiters, &is_visible)
+                *text = store.conceal_parts(text, &used.delimiters, &is_visible);
             });
             attributes.insert(used.name.clone(), value);
         }

@@ -78,13 +78,13 @@ pub fn with(template: &Value, probes: &[Probe], new_name: &str) -> Value {
         fields.extend([json!(probe).to_string().into(), probe.expression()]);
     }
 
-    let mut probed = without(template);
-    probed["Resources"][SECRET] = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": {
+    let mut extended = without(template);
+    extended["Resources"][SECRET] = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": {
         "Name": secret_name(template).unwrap_or(new_name),
         "Description": "Attributes that cdkd reads during the adoption of this stack",
         "SecretString": { "Fn::Join": [FIELD_SEPARATOR, fields] },
     } });
-    probed
+    extended
 }
 
 pub(super) fn without(template: &Value) -> Value {
