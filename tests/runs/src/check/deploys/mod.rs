@@ -1,8 +1,11 @@
 //! The runs that have changed each stack, from which the checker tells what a rollback has to do, and whether it may be refused. `docs/history.md` has the
 //! limits that it follows.
 
+mod attempts;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::attempts::Completion;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, Stack, StackName, app_of};
 use crate::aws::lambda::KEPT_REVISIONS;
@@ -13,6 +16,9 @@ use crate::run::{Command, Intent, Run};
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct PastDeploy {
     run: String,
+    /// The later runs that a rollback undoes together with this one.
+    retries: BTreeSet<String>,
+    completion: Completion,
     /// The number of the check that has seen the run. Runs that overlap have the same.
     time: usize,
     /// Who has started it, if it is a deploy that a rollback may undo.
@@ -49,6 +55,12 @@ struct PastDeploy {
     arrived: BTreeSet<u64>,
 }
 
+impl PastDeploy {
+    fn stands_for(&self, other: &Self) -> bool {
+        self.run == other.run || self.retries.contains(&other.run)
+    }
+}
+
 /// A version of a stack, with the value of its parameter.
 type Aim<'a> = (usize, &'a str);
 
@@ -66,7 +78,7 @@ pub(super) struct PastDeploys {
 
 /// What a rollback would undo if it were aimed at one run.
 pub(super) struct Undoing<'a> {
-    target: &'a PastDeploy,
+    target: PastDeploy,
     /// The deploys to undo in each stack, the oldest first.
     undone: BTreeMap<StackName, &'a [PastDeploy]>,
     /// The stacks that may stay as they are, because they may be other stacks by now, or those of another app.
@@ -121,12 +133,12 @@ impl PastDeploys {
         }
         meant.retain(|deploy| Some(deploy.time) >= last_certain);
         let is_alone = run.is_none();
-        let undoing = |target| {
-            let undone = self.undone(target, &named, is_alone);
-            let optional = undone.iter().filter(|(stack, since)| self.may_stay_out(**stack, target, since));
+        let undoing = |target: PastDeploy| {
+            let undone = self.undone(&target, &named, is_alone);
+            let optional = undone.iter().filter(|(stack, since)| self.may_stay_out(**stack, &target, since));
             Undoing {
-                target,
                 optional: optional.map(|(stack, _)| *stack).collect(),
+                target,
                 undone,
                 all: self,
                 is_alone,
@@ -134,7 +146,10 @@ impl PastDeploys {
         };
         let mut runs = BTreeSet::new();
         meant.retain(|deploy| runs.insert(&deploy.run));
-        (meant.into_iter().map(undoing).collect(), last_certain.is_none())
+        let targets = meant.into_iter().flat_map(|deploy| {
+            if is_alone { self.attempts_up_to(deploy) } else { self.attempts_from(deploy) }
+        });
+        (targets.map(undoing).collect(), last_certain.is_none())
     }
 
     /// Whether the caller of a rollback that names nothing has deployed stacks that may be those of several apps.
@@ -152,7 +167,7 @@ impl PastDeploys {
     }
 
     fn may_stay_out(&self, stack: StackName, target: &PastDeploy, since: &[PastDeploy]) -> bool {
-        let is_later = |deploy: &PastDeploy| deploy.run != target.run;
+        let is_later = |deploy: &PastDeploy| !target.stands_for(deploy);
         let has_other_owner = self.owners.get(&stack).is_some_and(|owner| *owner != target.app);
         let is_deployed_since = since.iter().any(|deploy| is_later(deploy) && deploy.author.is_some());
         let is_created_anew = |deploy: &PastDeploy| {
@@ -184,7 +199,7 @@ impl PastDeploys {
             let goes_back = if !named.is_empty() {
                 named.contains(&stack)
             } else if is_alone {
-                target.members.contains(&stack) && since.iter().any(|deploy| deploy.run == target.run)
+                target.members.contains(&stack) && since.iter().any(|deploy| target.stands_for(deploy))
             } else {
                 target.members.contains(&stack) || since.iter().any(has_joined)
             };
@@ -264,7 +279,7 @@ impl Undoing<'_> {
     }
 
     fn blocks(&self, stack: StackName, deploys: &[PastDeploy]) -> bool {
-        let is_later = |deploy: &PastDeploy| deploy.run != self.target.run;
+        let is_later = |deploy: &PastDeploy| !self.target.stands_for(deploy);
         let goes_back = |other: &StackName, run: &str| {
             let has_run =
                 |deploys: &&[PastDeploy]| deploys.iter().any(|own| own.run == run && own.is_certain);
@@ -431,6 +446,8 @@ impl Scene<'_> {
             arrived: serials.filter(has_arrived).collect(),
             found,
             run: run.name().to_owned(),
+            retries: BTreeSet::new(),
+            completion: Completion::of(run, self.is_calm()),
             time,
             author: (is_deploy && is_chosen && !intent.is_rollback())
                 .then(|| intent.input["startedBy"].as_str().unwrap_or_default().to_owned()),
