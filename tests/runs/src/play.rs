@@ -1,7 +1,7 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
 mod adoptions;
-mod laws;
+pub mod laws;
 mod moves;
 mod rollbacks;
 
@@ -81,7 +81,7 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
     Ok(player.coverage)
 }
 
-async fn perform(intent: Intent) -> Run {
+pub async fn perform(intent: Intent) -> Run {
     match intent.machine {
         "deploy" | "destroy" | "drift" | "plan" | "scrub" => Run::execute(intent).await,
         _ => Run::invoke(intent).await,

@@ -114,6 +114,7 @@ fn p2_p11_p32_the_invariants_of_the_lifecycle_hold() {
     if let Some(first) = found.first() {
         panic!("{}", first.shrunk());
     }
+    assert!(coverage.ends["unchanged after a night of upkeep"] >= 600, "{:?}", coverage.ends);
     for end in ["deployed", "destroyed", "rolledBack", "failed", "deletesPending", "stopped", "refused"] {
         assert!(
             coverage.ends.get(end).is_some_and(|runs| *runs >= 5),

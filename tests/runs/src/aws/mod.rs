@@ -89,6 +89,8 @@ pub struct Account {
     pub reads_settings: Cell<bool>,
     /// The version of that secret that has values of the deployed app, once there is one.
     pub drawn_settings: RefCell<Option<String>>,
+    /// The current version of that secret, if it was drawn before any stack has read it.
+    pub current_settings: RefCell<Option<String>>,
     pub lambda: lambda::Lambda,
     pub executions: RefCell<step_functions::Executions>,
     pub reviewer: RefCell<reviewer::Reviewer>,

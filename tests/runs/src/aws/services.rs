@@ -123,7 +123,8 @@ pub fn secrets_manager(action: &str, input: &Value) -> Result<Value, Failure> {
     const CURRENT: &str = "00000000-0000-4000-8000-000000000001";
     const PENDING: &str = "00000000-0000-4000-8000-000000000002";
 
-    let document = settings::document().to_string();
+    let document =
+        account().current_settings.borrow().clone().unwrap_or_else(|| settings::document().to_string());
     let found = [SECRET, LEAKED, (settings::NAME, &document)]
         .into_iter()
         .find(|(name, _)| input["SecretId"] == *name);

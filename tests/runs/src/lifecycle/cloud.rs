@@ -59,6 +59,8 @@ pub struct Cloud {
     pub taken_along: Vec<(Key, Object)>,
     /// What a stack has done to things of others.
     pub trespasses: Vec<String>,
+    /// How many calls have created, changed or deleted a thing.
+    pub writes: usize,
 }
 
 /// Returns the thing inside which one with these properties lives.
@@ -196,6 +198,7 @@ impl Cloud {
     /// Changes a thing. Returns `None` if it does not exist.
     pub fn change(&mut self, key: &Key, change: impl FnOnce(&mut Value)) -> Option<()> {
         self.take_offer(self.caller, key);
+        self.writes += 1;
         let object = self.objects.get_mut(key)?;
         if object.owner != self.caller {
             self.trespasses.push(format!("{key:?} was changed"));
@@ -212,6 +215,7 @@ impl Cloud {
     /// Deletes a thing with its children. Returns `None` if it does not exist.
     pub fn delete(&mut self, key: &Key) -> Option<()> {
         self.take_offer(self.caller, key);
+        self.writes += 1;
         let object = self.objects.remove(key)?;
         account().tell(|| format!("    {} {} is deleted", key.0, key.1));
         // A role can be deleted only after its policies, also those that were retained.

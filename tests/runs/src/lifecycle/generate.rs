@@ -33,7 +33,7 @@ pub fn history(seed: u64) -> History {
     for _ in 0..generator.0.u8(1..7) {
         steps.push(generator.step(Vec::new()));
     }
-    History { seed, family: Some(family), steps, ..History::default() }
+    History { seed, family: Some(family), reads_settings: true, steps, ..History::default() }
 }
 
 impl Generator {

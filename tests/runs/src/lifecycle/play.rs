@@ -1,5 +1,7 @@
 //! Plays a history: carries out each change by an execution, and has it checked.
 
+mod laws;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::name::RecordKey;
@@ -33,12 +35,15 @@ struct Player<'a> {
     uploads: u32,
     /// The stacks in which a run has ended half way since the last successful one.
     torn: BTreeSet<StackName>,
+    /// The stack and the template of the last successful deploy.
+    last_good: Option<(StackName, Value)>,
 }
 
 pub async fn play(account: &Account, history: &History, family: usize) -> Result<Coverage, Violation> {
     account.things.are_in_use.set(true);
     account.things.cloud.replace(Cloud::new());
-    let mut player = Player { account, app: App::new(family), uploads: 0, torn: BTreeSet::new() };
+    let mut player =
+        Player { account, app: App::new(family), uploads: 0, torn: BTreeSet::new(), last_good: None };
     let mut coverage = Coverage { histories: 1, ..Coverage::default() };
     for (number, step) in history.steps.iter().enumerate() {
         account.tell(|| format!("---- step {number}"));
@@ -46,6 +51,12 @@ pub async fn play(account: &Account, history: &History, family: usize) -> Result
         let outcome =
             Box::pin(player.step(change, &step.faults)).await.map_err(|violation| violation.at(number))?;
         *coverage.ends.entry(outcome).or_default() += 1;
+    }
+
+    if history.reads_settings {
+        let checked = Box::pin(player.check_stays_unchanged()).await;
+        let end = checked.map_err(|violation| violation.at(history.steps.len()))?;
+        *coverage.ends.entry(end.to_owned()).or_default() += 1;
     }
     Ok(coverage)
 }
@@ -82,6 +93,9 @@ impl Player<'_> {
             "rolledBack" | "refused" => {}
             "deployed" | "destroyed" => drop(self.torn.remove(&stack)),
             _ => drop(self.torn.insert(stack)),
+        }
+        if played.outcome == "deployed" {
+            self.last_good = Some((stack, played.template));
         }
         Ok(played.outcome)
     }

@@ -99,7 +99,8 @@ impl Player<'_> {
 
 type Outputs = BTreeMap<StackName, BTreeMap<String, String>>;
 
-fn upkeep() -> [Intent; 5] {
+/// Returns the runs of a night.
+pub fn upkeep() -> [Intent; 5] {
     [
         (Command::Scrub, "scrub", json!({})),
         (Command::Upkeep, "collect-garbage", json!({ "region": REGION, "olderThan": "1h" })),
@@ -110,6 +111,6 @@ fn upkeep() -> [Intent; 5] {
     .map(|(command, machine, input)| Intent { command, machine, input, ..Intent::default() })
 }
 
-fn violation(what: &str, details: &str) -> Violation {
+pub fn violation(what: &str, details: &str) -> Violation {
     Violation::new(Invariant::SameAppChangesNothing, what, details)
 }
