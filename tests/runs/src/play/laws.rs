@@ -39,6 +39,11 @@ impl Player<'_> {
             return Ok(());
         }
 
+        // The deploy has announced that a later one removes its retired exports.
+        if deployed.intent.stacks.iter().any(|stack| !self.checker.view.stack(*stack).retired.is_empty()) {
+            return Ok(());
+        }
+
         let Some(again) = self.deploy(deploy) else { return Ok(()) };
         let (run, _) = self.run(again, None, &[]).await?;
         if let Some(failure) = &run.failure {
