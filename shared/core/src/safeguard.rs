@@ -31,8 +31,6 @@ pub enum Safeguard {
     UndoFailedUpdates,
     /// What a failed delete has left is read before it is used.
     DoubtFailedDeletes,
-    /// A rollback that leaves a difference fails.
-    CompareAfterRollback,
     /// A rollback keeps a replacement whose policy says so.
     RetainOnRollback,
     /// A generated name is never that of a retained resource.
@@ -83,7 +81,7 @@ pub enum Safeguard {
 }
 
 impl Safeguard {
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 33] = [
         Self::ProveOwnership,
         Self::CheckBeforeCreate,
         Self::KeepSharedResources,
@@ -94,7 +92,6 @@ impl Safeguard {
         Self::ScanBeforeReplacement,
         Self::UndoFailedUpdates,
         Self::DoubtFailedDeletes,
-        Self::CompareAfterRollback,
         Self::RetainOnRollback,
         Self::FreshNames,
         Self::Revive,

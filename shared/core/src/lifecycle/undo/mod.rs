@@ -14,7 +14,6 @@ use crate::error::{Error, Result};
 use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
 use crate::run::steps::apply::{OtherSteps, is_raised};
-use crate::safeguard::Safeguard;
 use crate::state::{Change, ResourceState};
 
 /// The seconds from which a create is not awaited before the earlier version is restored.
@@ -93,9 +92,7 @@ impl<'r> Rollback<'r> {
                 engine.confirm_all(&step.id).await?;
             }
         }
-        if Safeguard::CompareAfterRollback.is_on() {
-            errors.extend(self.differences(&errors));
-        }
+        errors.extend(self.differences(&errors));
         Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
     }
 
