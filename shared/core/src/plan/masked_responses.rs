@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::masked::has_mask;
 use crate::json;
 use crate::provider::{Subject, choose};
-use crate::run::steps::resolve::UnplannedStack;
 use crate::secrets::attribute_store::named_in;
 use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
@@ -38,30 +37,26 @@ impl RestoredResponse {
     }
 }
 
-impl UnplannedStack {
-    /// Finds out what the masks in responses stand for. Those without a secret go into `record`, and the apply does the rest.
-    pub fn restore_responses(&mut self) {
-        let ids: Vec<String> = self.record.ids().map(str::to_owned).collect();
+/// Finds out what the masks in the response of a resource stand for. If that has no secret, the healed state is returned too.
+pub fn restore(
+    id: &str,
+    record: &Record,
+    template: Option<&Template>,
+) -> Option<(RestoredResponse, Option<ResourceState>)> {
+    let restored = restored_attributes(id, record, template)?;
+    let mut state = record.resource(id)?;
+    let response = RestoredResponse {
+        answered: state.own().answered.get().cloned(),
+        attributes: restored.to_document(),
+    };
 
-        for id in ids {
-            let template = self.deployed.templates.get(parts(&id).0);
-            let Some(restored) = restored_attributes(&id, &self.record, template) else { continue };
-            let Some(mut state) = self.record.resource(&id) else { continue };
-
-            let response = RestoredResponse {
-                answered: state.own().answered.get().cloned(),
-                attributes: restored.to_document(),
-            };
-            if restored.secrets().is_empty()
-                && let Value::Object(attributes) = restored.into_preview()
-            {
-                state.set_attributes(attributes);
-                self.record.put_resource(&id, state);
-                self.has_healed_attributes = true;
-            }
-            self.restored_responses.insert(id, response);
-        }
+    if restored.secrets().is_empty()
+        && let Value::Object(attributes) = restored.into_preview()
+    {
+        state.set_attributes(attributes);
+        return Some((response, Some(state)));
     }
+    Some((response, None))
 }
 
 /// A value on record, with the expression of the deployed template from which it was computed.

@@ -13,7 +13,7 @@ use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
 use crate::name::{Account, RecordKey, Region, StackName};
 use crate::plan::leftovers::SparedLeftovers;
-use crate::plan::masked_responses::RestoredResponses;
+use crate::plan::masked_responses::{self, RestoredResponses};
 use crate::plan::retained::RetainedResources;
 use crate::plan::{self, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
@@ -30,7 +30,7 @@ use crate::run::planning::retirement::without;
 use crate::run::planning::stack::{BoundStack, StackInputs};
 use crate::run::{StackRef, document};
 use crate::safeguard::Safeguard;
-use crate::state::tree::{NESTED, id, is_inside, key_of};
+use crate::state::tree::{NESTED, id, is_inside, key_of, parts};
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{
@@ -615,6 +615,24 @@ impl UnplannedStack {
         planned.parts.iter().all(|(path, part)| known(path, part) && quiet(part))
             && (!planned.plan.has_steps() || planned.plan.imports.is_empty())
             && planned.removed.is_empty()
+    }
+
+    /// Restores the responses that a scrub has masked. Those without a secret go into `record`, and the apply does the rest.
+    pub fn restore_responses(&mut self) {
+        let ids: Vec<String> = self.record.ids().map(str::to_owned).collect();
+
+        for id in ids {
+            let template = self.deployed.templates.get(parts(&id).0);
+            let Some((response, healed)) = masked_responses::restore(&id, &self.record, template) else {
+                continue;
+            };
+
+            if let Some(state) = healed {
+                self.record.put_resource(&id, state);
+                self.has_healed_attributes = true;
+            }
+            self.restored_responses.insert(id, response);
+        }
     }
 }
 
