@@ -7,6 +7,7 @@ use std::fs;
 use std::process::Command;
 
 use cdkd_e2e::{App, QUEUE, Stack, World, import, setting};
+use cdkd_test_support::settings_secret::Settings;
 use cdkd_test_support::{ACCOUNT, Options, REGION, workspace};
 use serde_json::{Map, Value, json};
 
@@ -29,6 +30,7 @@ fn pages(world: &World, name: &str, first: &str, later: &str) -> [String; 3] {
 fn the_pages_of_a_real_app_name_its_constructs() {
     let world = World::start(Options::default());
     world.aws.api().create_bucket(&format!("cdk-hnb659fds-assets-{ACCOUNT}-{REGION}")).unwrap();
+    Settings::initial("Dev-Data", "Orders").create(world.aws.api()).unwrap();
     let commits = world.aws.folder().join("commits");
     let mut node = Command::new(workspace::node_folder().unwrap().join("node"));
     node.arg(workspace::root().join("tests/apps/changing/synthesize.js")).arg(&commits);
