@@ -434,15 +434,11 @@ fn the_rename_of_a_stack_is_undone_after_its_consumer_has_failed() {
         let failed = deploy(&new);
         failed.refused("ProvisioningFailed");
 
-        let rollback = ["rollback", &old, &new, &user, "--yes"];
         if is_repeated {
             deploy(&new).output();
-            let before = format!("{}~1", failed.name());
-            run(api, &rollback).refuses(&before);
-            run(api, &["rollback", "--to", &before, "--yes"]).shows("deployed");
-        } else {
-            run(api, &rollback).shows("deployed");
         }
+        run(api, &["rollback", &old, &new, &user, "--yes"])
+            .shows(&format!("before the run `{}`", failed.name()));
         assert!(has_marker(&world, &old, "Q", &url));
     }
 }
@@ -523,9 +519,8 @@ fn the_retry_of_a_failed_move_is_not_undone_alone() {
         )
     };
     world.fail(PARAMETER, "UPDATE", "after the move");
-    let before_failure = format!("{}~1", moved().name());
+    let failure = format!("this undoes the incomplete run `{}`", moved().name());
     assert!(moved().says("deployed"));
-    run(world.aws.api(), &["rollback", "Retried*", "--yes"]).refuses(&before_failure);
-    run(world.aws.api(), &["rollback", "--to", &before_failure, "--yes"]).shows("deployed");
+    run(world.aws.api(), &["rollback", "Retried*", "--yes"]).shows(&failure);
     assert!(has_marker(&world, "RetriedFrom", "Q", &url));
 }
