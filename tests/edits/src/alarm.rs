@@ -73,7 +73,7 @@ pub fn deploy_and_undo(account: &Account, commit: &Commit, more: &[String]) -> R
 
 /// Checks that every resource is as it was, and that a new one has a type which the commit retains.
 pub fn check(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
-    let mut faults = differences_of(before, after);
+    let mut faults = differences_of(before, after, &[]);
     let before = &before.picture.resources;
     let after = &after.picture.resources;
     let retained = retained_types(&commit.assembly);

@@ -132,7 +132,7 @@ impl Team {
         self.account.run(&release)?;
         self.account.run(&["adopt", "--yes"])?;
         let mut after = self.account.snapshot()?;
-        let differences = equal::differences_of(&self.deployed, &after);
+        let differences = equal::differences_of(&self.deployed, &after, &self.account.endpoints);
         let mut faults: Vec<String> =
             differences.iter().map(|difference| format!("after an adoption: {difference}")).collect();
         faults.extend(live::check(self.account.api(), &after.names, Some(deployed), deployed).err());

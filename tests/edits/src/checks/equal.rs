@@ -55,12 +55,18 @@ fn normalized(value: &Value, replace: &impl Fn(&str) -> String) -> Value {
     }
 }
 
-/// Says how the resources of an earlier snapshot have changed.
-pub fn differences_of(before: &Snapshot, after: &Snapshot) -> Vec<String> {
+/// Says how the resources of an earlier snapshot have changed. The URL of a queue may have any of the `endpoints`.
+pub fn differences_of(before: &Snapshot, after: &Snapshot, endpoints: &[String]) -> Vec<String> {
+    let without_endpoints = |description: &Value| -> Value {
+        let text =
+            endpoints.iter().fold(description.to_string(), |text, endpoint| text.replace(endpoint, ""));
+        serde_json::from_str(&text).unwrap_or_else(|_| description.clone())
+    };
+
     let mut found = Vec::new();
     for (id, was) in &before.picture.resources {
         let is = after.picture.resources.get(id).unwrap_or(&Value::Null);
-        found.extend(differences(&id.to_string(), is, was));
+        found.extend(differences(&id.to_string(), &without_endpoints(is), &without_endpoints(was)));
     }
     found
 }
