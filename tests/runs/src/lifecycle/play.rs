@@ -127,8 +127,11 @@ impl Player<'_> {
         });
         let run = self.execute(stack, &template, input, faults).await;
         let plan = self.plan_of(&run, stack);
+        // From its second failure on, a delete only causes a warning.
+        let warns_of_delete = run.result["warnings"].to_string().contains("its delete stays pending");
         let outcome = match (run.outcome(stack), run.failure.as_ref().map(|failure| failure.code.as_str())) {
             _ if run.is_stopped => "stopped",
+            ("deployed", _) if warns_of_delete => "deletesPending",
             ("unchanged", _) => "deployed",
             (_, Some("StackNotFound")) if change.is_destroy => "destroyed",
             (_, Some(_)) if plan.is_none() => "refused",
