@@ -87,3 +87,23 @@ fn a_fix_is_undone_together_with_the_deploy_that_has_needed_it() {
     world.run("cdkd-deploy", &json!({ "planId": plan["planId"] })).output();
     assert_eq!(names.map(|name| world.held(name)), ["good"; 3]);
 }
+
+#[test]
+fn an_app_that_keeps_the_good_half_of_a_failed_deploy_is_complete_without_a_change() {
+    let world = world();
+    let deploy = |first: &str, second: &str| {
+        let stack = |name: &str, value: &str| Stack::with(name, &json!({ "P": setting(&json!(value)) }));
+        let app = App::from(stack("HalfA", first)).stack(stack("HalfB", second).after(&["HalfA"]));
+        world.deploy_with(app, json!({ "appName": "half" }))
+    };
+
+    deploy("old", "old").output();
+    world.fail(PARAMETER, "UPDATE", "the bad half");
+    deploy("kept", "the bad half").refused("ProvisioningFailed");
+    assert_eq!(deploy("kept", "old").word(), "unchanged");
+    world.aws.api().invoke("cdkd-save-state", &json!({ "action": "sweep" })).unwrap();
+    deploy("newest", "newest").output();
+
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "appName": "half" })).output();
+    assert_eq!(["HalfA", "HalfB"].map(|name| world.held(name)), ["kept", "old"]);
+}

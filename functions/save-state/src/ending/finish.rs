@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::each;
 use crate::ending::abort::AbortResponse;
-use crate::ending::log::{note_completion, with_incomplete_run};
+use crate::ending::log::{note_completion, note_confirmation, with_incomplete_run};
 use crate::ending::steps::steps_to_report;
 use crate::ending::tidy::tidy;
 use crate::saving::watch;
@@ -88,7 +88,11 @@ async fn conclude(
         return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));
     }
     let (response, result) = ending.succeeded();
-    write_result(invocation, run, Some(config), &result).await?;
+    let (written, ()) = futures::join!(
+        Box::pin(write_result(invocation, run, Some(config), &result)),
+        Box::pin(note_confirmation(invocation, config, summaries))
+    );
+    written?;
     Ok(FinishResponse::Succeeded { response: Box::new(response) })
 }
 

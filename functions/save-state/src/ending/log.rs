@@ -3,6 +3,9 @@
 //! Neither decides the outcome of the run, so a failure here is only logged.
 
 use cdkd_aws::Invocation;
+use cdkd_core::revision::history::RunKind;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::planning::rollback::attempts::Attempts;
 use cdkd_core::run::steps::finish::{Outcome, StackSummary, is_complete};
 use cdkd_core::run::{Run, RunOperation};
@@ -14,6 +17,24 @@ pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summarie
         && let Err(error) = invocation.state.log_completion(&run.name).await
     {
         tracing::warn!(error = error.message(), "the log does not say that the run is complete");
+    }
+}
+
+/// Notes a deploy that has changed nothing, so that a later rollback does not go back further than to its app.
+pub(crate) async fn note_confirmation(
+    invocation: &Invocation,
+    config: &RunConfig,
+    summaries: &[StackSummary],
+) {
+    let is_deploy = !config.run.dry_run && config.deploy().is_ok_and(|task| task.kind == RunKind::Deploy);
+    let is_unchanged = |summary: &StackSummary| summary.outcome == Outcome::Unchanged;
+    if !is_deploy || summaries.is_empty() || !summaries.iter().all(is_unchanged) {
+        return;
+    }
+
+    let summary = DeploySummary::unchanged(config);
+    if let Err(error) = invocation.state.log_confirmation(&config.run.name, &summary).await {
+        tracing::warn!(error = error.message(), "the log does not say that the run has changed nothing");
     }
 }
 

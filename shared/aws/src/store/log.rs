@@ -49,6 +49,16 @@ impl StateBucket {
             .await
             .map(drop)
     }
+
+    /// Notes that a deploy has found nothing to change.
+    pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
+        let place = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
+        self.aws
+            .store
+            .put(&self.settings.state_bucket, &place, format::write(summary), Condition::Always)
+            .await
+            .map(drop)
+    }
 }
 
 impl LogReader for StateBucket {

@@ -85,6 +85,38 @@ fn parse_completion_marker<'p>(place: &'p str, prefix: &str) -> Option<(i64, &'p
     Some((at.parse().ok()?, run))
 }
 
+/// Returns the key of the summary of a deploy that has found all of its stacks as its app wants them.
+pub fn confirmation_key(prefix: &str, run: &str, stacks: &BTreeSet<RecordKey>, now: i64) -> String {
+    let stacks = digest(&stacks.iter().map(RecordKey::to_string).collect());
+    format!("{}unchanged/{now:013}~{stacks}~{run}.json", folder(prefix))
+}
+
+/// A deploy that has changed nothing. It confirms that what earlier runs have left is an app that somebody wants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Confirmation {
+    run: LoggedRun,
+    /// This is the same for runs with the same stacks.
+    digest_of_stacks: String,
+}
+
+impl Confirmation {
+    /// Reads a [`confirmation_key`].
+    fn parse(place: &str, prefix: &str) -> Option<Self> {
+        let name = place.strip_prefix(&folder(prefix))?.strip_prefix("unchanged/")?.strip_suffix(".json")?;
+        let [at, stacks, run] = name.splitn(3, '~').collect::<Vec<_>>()[..] else { return None };
+
+        let run = LoggedRun {
+            name: run.to_owned(),
+            at: at.parse().ok()?,
+            kind: RunKind::Deploy,
+            owner: Some(String::new()),
+            place: place.to_owned(),
+            changed: BTreeSet::new(),
+        };
+        Some(Self { run, digest_of_stacks: stacks.to_owned() })
+    }
+}
+
 /// No stack can have a name that begins with `_`.
 fn folder(prefix: &str) -> String {
     format!("{}_log/", listed_folder(prefix))
@@ -127,6 +159,8 @@ pub struct Log {
     pub histories: Histories,
     /// The keys of the [completion markers](completion_marker), by the names of their runs and their times.
     completions: BTreeMap<(String, i64), String>,
+    /// The oldest comes first.
+    confirmations: Vec<Confirmation>,
 }
 
 impl Log {
@@ -135,7 +169,9 @@ impl Log {
         let histories = history::of_listing(places.clone(), prefix);
         let mut runs = BTreeMap::new();
         let mut completions = BTreeMap::new();
+        let mut confirmations = Vec::new();
         for place in places {
+            confirmations.extend(Confirmation::parse(place, prefix));
             if let Some((at, run)) = parse_completion_marker(place, prefix) {
                 completions.insert((run.to_owned(), at), place.to_owned());
             }
@@ -168,7 +204,38 @@ impl Log {
                     .insert(stack.clone());
             }
         }
-        Self { runs: runs.into_values().rev().collect(), histories, completions }
+
+        confirmations.sort_by_key(|confirmation| confirmation.run.at);
+        Self { runs: runs.into_values().rev().collect(), histories, completions, confirmations }
+    }
+
+    /// Returns the deploys between two runs that have changed nothing. Of those with the same stacks, it returns only the first.
+    pub fn confirmations_between(&self, earlier: &LoggedRun, later: &LoggedRun) -> Vec<&LoggedRun> {
+        let mut seen = BTreeSet::new();
+
+        let mut found = Vec::new();
+        for Confirmation { run, digest_of_stacks } in &self.confirmations {
+            if (earlier.at..later.at).contains(&run.at) && seen.insert(digest_of_stacks) {
+                found.push(run);
+            }
+        }
+        found
+    }
+
+    /// Returns the keys of the confirmations that tell nothing new, because each run since the last one of the same stacks is complete.
+    fn needless_confirmations(&self) -> Vec<&str> {
+        let unmarked: BTreeSet<i64> =
+            self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
+        let mut last_times = BTreeMap::new();
+
+        let mut needless = Vec::new();
+        for Confirmation { run, digest_of_stacks } in &self.confirmations {
+            let since = last_times.insert(digest_of_stacks, run.at).unwrap_or(i64::MIN);
+            if unmarked.range(since..run.at).next().is_none() {
+                needless.push(run.place.as_str());
+            }
+        }
+        needless
     }
 
     /// Whether a run has noted that all of its stacks have published.
@@ -215,6 +282,8 @@ impl Log {
                 obsolete.summaries.push(place);
             }
         }
+
+        obsolete.summaries.extend(self.needless_confirmations());
         obsolete
     }
 }
@@ -223,6 +292,6 @@ impl Log {
 pub struct Obsolete<'l> {
     /// The stacks that are gone, and whose histories and revisions may go too.
     pub histories: Vec<&'l RecordKey>,
-    /// The keys of summaries and of completion markers.
+    /// The keys of summaries, of completion markers and of confirmations.
     pub summaries: Vec<&'l str>,
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::config::StackOfLevel;
+use super::config::{RunConfig, StackOfLevel};
 use super::history::{Entry, StoredEntry};
 use crate::assembly::input::Claims;
 use crate::error::Result;
@@ -115,6 +115,29 @@ impl DeploySummary {
         let owner = owner_of(summary.app.as_deref(), &summary.claims.started_by);
         let run = plan.config.run.name.clone();
         Ok(at.map(|at| (LogKey { at, kind: task.kind, owner, run }, summary)))
+    }
+
+    /// Returns the summary of a deploy that has changed nothing. Only its stacks matter.
+    pub fn unchanged(config: &RunConfig) -> Self {
+        let mut summary = Self::default();
+
+        for place in config.levels.iter().flatten() {
+            summary.stacks.push(LoggedStack {
+                place: StackOfLevel::new(&place.key(), []),
+                app: None,
+                stage: String::new(),
+                is_dependency: false,
+                is_new: false,
+                leaves: false,
+                changes: false,
+                depended_on: BTreeSet::new(),
+            });
+        }
+        summary
+    }
+
+    pub fn keys(&self) -> BTreeSet<RecordKey> {
+        self.stacks.iter().map(LoggedStack::key).collect()
     }
 
     /// Parses the object at the [place](LoggedRun::place) of a run.

@@ -66,7 +66,7 @@ impl<'l> Attempts<'l> {
         reader: &R,
     ) -> Result<Option<Self>, R::Error> {
         let (run, summary) = first;
-        let stacks = stacks_of(summary);
+        let stacks = summary.keys();
         let later = || log.runs.iter().filter(|other| other.at > run.at && other.is_deploy());
         let of_stacks = later().find(|other| !other.changed.is_disjoint(&stacks));
         let of_owner = later().find(|other| other.owner == run.owner);
@@ -91,7 +91,7 @@ impl<'l> Attempts<'l> {
     ) -> Result<Option<Vec<ReadRun<'l>>>, R::Error> {
         // A redeploy only repeats what it finds, whether that is complete or not.
         let runs = || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
-        let stacks: BTreeSet<RecordKey> = self.all().flat_map(|(_, summary)| stacks_of(summary)).collect();
+        let stacks: BTreeSet<RecordKey> = self.all().flat_map(|(_, summary)| summary.keys()).collect();
 
         let previous = runs().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
         let Some(previous) = previous.filter(|run| !log.is_marked_complete(run)) else { return Ok(None) };
@@ -100,7 +100,7 @@ impl<'l> Attempts<'l> {
             return Ok(None);
         }
 
-        let its_stacks = stacks_of(&summary);
+        let its_stacks = summary.keys();
         let between: Vec<&LoggedRun> =
             runs().filter(|run| run.at > previous.at && self.all().all(|(known, _)| known != run)).collect();
         let mut found = vec![(previous, summary)];
@@ -111,7 +111,7 @@ impl<'l> Attempts<'l> {
             }
 
             let summary = reader.read_summary(run).await?;
-            if has_changed_them || !stacks_of(&summary).is_disjoint(&previous.changed) {
+            if has_changed_them || !summary.keys().is_disjoint(&previous.changed) {
                 if !self.is_attempt(run, &summary, log, reader).await? {
                     return Ok(None);
                 }
@@ -130,7 +130,11 @@ impl<'l> Attempts<'l> {
     ) -> Result<bool, R::Error> {
         let is_of_other_app =
             summary.app.as_ref().zip(self.last.1.app.as_ref()).is_some_and(|(one, other)| one != other);
-        Ok(!is_of_other_app && !is_complete(run, summary, log, reader).await?)
+        if is_of_other_app || is_complete(run, summary, log, reader).await? {
+            return Ok(false);
+        }
+
+        Ok(!is_confirmed(run, summary, self.last.0, log, reader).await?)
     }
 
     /// Returns all attempts, the newest first.
@@ -204,8 +208,26 @@ impl<'l> Attempts<'l> {
     }
 }
 
-fn stacks_of(summary: &DeploySummary) -> BTreeSet<RecordKey> {
-    summary.stacks.iter().map(LoggedStack::key).collect()
+/// Whether a deploy between an incomplete run and a later one has found nothing to change in the stacks that the first was to change.
+/// The app has then dropped what had failed, and kept the rest.
+async fn is_confirmed<R: LogReader>(
+    run: &LoggedRun,
+    summary: &DeploySummary,
+    later: &LoggedRun,
+    log: &Log,
+    reader: &R,
+) -> Result<bool, R::Error> {
+    // The app may no longer have a stack that the run was to create or to prune.
+    let staying = summary.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
+    let staying: BTreeSet<RecordKey> = staying.map(LoggedStack::key).collect();
+
+    for unchanged in log.confirmations_between(run, later) {
+        let stacks = reader.read_summary(unchanged).await?.keys();
+        if stacks.is_superset(&staying) && !stacks.is_disjoint(&summary.keys()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the entries of a run in all histories, each with its stack and with the entry after it.

@@ -10,7 +10,7 @@ use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
 use crate::plan::restoration::{Restoration, identity_of};
 use crate::revision::history::{Before, RunKind};
-use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, owner_of};
+use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::state::{AppMembership, Deploy, ResourceState};
 
@@ -63,6 +63,17 @@ impl Account {
 
     fn deploy(self, at: i64, app: Option<&str>, stacks: &[&str]) -> Self {
         self.run(at, RunKind::Deploy, app, stacks)
+    }
+
+    /// Adds a deploy that has changed nothing.
+    fn unchanged(mut self, at: i64, stacks: &[&str]) -> Self {
+        let listed = stacks.iter().map(|name| json!({ "stack": name, "region": "eu-west-1", "needs": [] }));
+        let summary: DeploySummary =
+            serde_json::from_value(json!({ "stacks": listed.collect::<Value>() })).unwrap();
+
+        self.places.push(confirmation_key("cdkd", "unchanged", &summary.keys(), at));
+        self.summaries.insert(at, summary);
+        self
     }
 
     /// Takes the completion marker from the last run.
@@ -194,10 +205,31 @@ fn the_incomplete_runs_directly_before_the_last_deploy_are_undone_with_it() {
             failed().run(3, RunKind::Rollback, shop, &["~A"]).deploy(4, shop, &["~B"]),
             4,
         ),
+        ("an app that keeps the rest", failed().unchanged(3, &["A", "B"]).deploy(4, shop, &["~A", "B"]), 4),
+        ("one stack of it unchanged", failed().unchanged(3, &["A"]).deploy(4, shop, &["A", "~B"]), 2),
+        ("the fix unchanged", failed().deploy(3, shop, &["A", "~B"]).unchanged(4, &["A", "B"]), 2),
         ("another app", failed().deploy(3, Some("blog"), &["~B"]), 3),
     ] {
         assert_eq!(account.last_deploy(Deployer::Anybody, &[]).unwrap(), first, "{case}");
     }
+}
+
+#[test]
+fn an_unchanged_deploy_stays_in_the_log_only_if_it_is_the_first_after_an_incomplete_run() {
+    let account = Account::default()
+        .deploy(1, None, &["+A"])
+        .unchanged(2, &["A"])
+        .deploy(3, None, &["~A"])
+        .incomplete()
+        .unchanged(4, &["B"])
+        .unchanged(5, &["A"])
+        .unchanged(6, &["A"]);
+
+    let log = account.log();
+    let obsolete = log.obsolete(|_| true, 7).summaries;
+    let times: Vec<_> =
+        obsolete.iter().map(|place| &place.split_once("unchanged/").unwrap().1[12..13]).collect();
+    assert_eq!(times, ["2", "6"]);
 }
 
 #[test]
