@@ -121,12 +121,22 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
             let nothing_left = record.pending_deletes().is_empty()
-                && record.resources().all(|(logical_id, _)| wanted.contains(logical_id));
+                && record.resources().all(|(logical_id, _)| wanted.contains(logical_id))
+                && !passes_on_through_retired_export(record);
             unite(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
         }
         Save::Captured { users } => keep_captured(record, now, users),
     }
     RecordAction::Save
+}
+
+/// Whether a retired export has a value from another stack. Its import has to stay, so that the producer keeps that value too.
+fn passes_on_through_retired_export(record: &Record) -> bool {
+    let origins = record.origins();
+    let retired = record.retired();
+
+    let mut values = retired.keys().filter_map(|name| origins.get(name)).flatten();
+    values.any(|value| value.resources.values().any(|stacks| !stacks.is_empty()))
 }
 
 fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
@@ -244,6 +254,19 @@ mod tests {
                 RecordAction::Save
             );
             assert_eq!(imports(&record), expected, "{save:?} {states:?}");
+        }
+    }
+
+    #[test]
+    fn e46_a_retired_export_that_passes_a_value_on_keeps_its_import() {
+        for (stacks, expected) in [(json!(["P"]), "Passed<P"), (json!([]), "")] {
+            let mut stored = json!(consumer("C", &[("Passed", "P")]));
+            stored["retired"] = json!({ "Old": [] });
+            stored["origins"] = json!({ "Old": [{ "resources": { "0123456789abcdef": stacks } }] });
+            let mut record = Record::parse(stored.to_string().as_bytes(), &key("C")).unwrap();
+
+            record_imports(&mut record, &Reads::default(), Save::Success { wanted: &BTreeSet::new() });
+            assert_eq!(imports(&record), expected);
         }
     }
 
