@@ -109,8 +109,10 @@ impl<'d> Deploy<'d> {
         }
         let target = self.target(step, resource).await;
         let was_denied = failed.as_ref().is_some_and(|error| Fault::of(error) == Fault::ReplacementDenied);
+        let refusal = failed.clone().filter(|error| Fault::of(error) == Fault::NotUpdatable);
         if let Some(error) = failed
             && !was_denied
+            && refusal.is_none()
         {
             return match (engine.resource(logical_id), target) {
                 (Some(state), Ok(Some(target))) => self.fail_update(&target, &state, error).await,
@@ -139,7 +141,13 @@ impl<'d> Deploy<'d> {
             .chain(engine.identities_of(logical_id))
             .collect();
         let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Later) };
-        let end = self.converge(step, &target, resource).await?;
+        let end = match refusal {
+            Some(error) => {
+                let Some(state) = engine.resource(logical_id) else { return Err(error) };
+                Box::pin(self.replace_or_fail(step, &target, &state, error)).await?
+            }
+            None => self.converge(step, &target, resource).await?,
+        };
         if continues_create && end == StepEnd::Unchanged {
             return Ok(StepEnd::Did(Work::Create));
         }
@@ -228,6 +236,19 @@ impl<'d> Deploy<'d> {
             let state = engine.resource(target.logical_id).unwrap_or_else(|| state.clone());
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
         }
+        self.replace_or_fail(step, target, state, error).await
+    }
+
+    /// Goes on after a failed update. The resource is replaced if AWS can make the change in no other way.
+    async fn replace_or_fail(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+        state: &ResourceState,
+        error: Error,
+    ) -> Result<StepEnd> {
+        let engine = self.engine;
+
         // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (requirement P32).
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.before(state), &target.desired)

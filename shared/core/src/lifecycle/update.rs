@@ -173,7 +173,8 @@ impl Engine<'_> {
         // The resource state counts as changed, so that this patch also goes to Cloud Control.
         let mut state = state.clone();
         state.set_incomplete(true);
-        self.call(self.patch_request(target, &state, &complete, &then), Some(&state)).await
+        let request = Request { is_second_try: true, ..self.patch_request(target, &state, &complete, &then) };
+        self.call(request, Some(&state)).await
     }
 
     /// Keeps in a patch the tags and list items that the template has not set, and drops the values that AWS would refuse.

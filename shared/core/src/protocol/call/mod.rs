@@ -84,6 +84,8 @@ pub struct Request {
     pub latest: Option<String>,
     /// See [`Intent::denies_replacement`].
     pub denies_replacement: bool,
+    /// See [`Intent::is_second_try`].
+    pub is_second_try: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
     pub has_new_permissions: bool,
     /// Whether the resource uses another one that this run has created (requirement P29).
@@ -111,6 +113,7 @@ impl Request {
             unused_name: None,
             latest: None,
             denies_replacement: false,
+            is_second_try: false,
             has_new_permissions: false,
             has_new_dependencies: false,
             wait: Wait::Settled,
@@ -216,6 +219,7 @@ impl Call {
             unused_name: request.unused_name.clone(),
             latest: request.latest.clone(),
             denies_replacement: request.denies_replacement,
+            is_second_try: request.is_second_try,
             client_token: token,
             at: now,
         }
@@ -330,7 +334,8 @@ impl Recover {
 }
 
 /// Whether a step fails because its call has failed, `lasts` milliseconds after it was sent. Otherwise the step makes another one.
-fn is_final(error: &Error, operation: Operation, lasts: i64, is_in_time: bool, acting_role: &str) -> bool {
+fn is_final(error: &Error, intent: &Intent, lasts: i64, is_in_time: bool, acting_role: &str) -> bool {
+    let operation = intent.operation;
     let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
     let is_fresh = lasts < PROPAGATION;
     let call = FailedCall {
@@ -342,6 +347,7 @@ fn is_final(error: &Error, operation: Operation, lasts: i64, is_in_time: bool, a
     // A step knows another way if such an update is refused. It tries that only in the invocation in which it
     // has sent the update, so one that is slow to fail would be repeated forever.
     let has_other_way = operation == Operation::Update
+        && !intent.is_second_try
         && ["InvalidRequest", "NotFound", "NotUpdatable", "ValidationException"].contains(&code);
     match again(code, error.message(), call) {
         Again::No => !(has_other_way && (is_fresh || code == "NotUpdatable" && lasts < THROTTLED)),
@@ -356,7 +362,6 @@ impl Machine for Recover {
     type Output = End;
 
     fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
-        let operation = self.open.intent.operation;
         let lasts = now - self.open.intent.at;
         let is_in_time = now < self.budget.in_use_until;
         let running = self.carry.take();
@@ -366,7 +371,7 @@ impl Machine for Recover {
             Next::End(Ok(Carried::Later)) => Next::End(Ok(End::Later)),
             Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
                 if self.may_fail
-                    && is_final(&error, operation, lasts, is_in_time, &self.budget.acting_role) =>
+                    && is_final(&error, &self.open.intent, lasts, is_in_time, &self.budget.acting_role) =>
             {
                 Next::failed(error)
             }

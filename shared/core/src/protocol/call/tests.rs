@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
+use crate::protocol::journal::tests::intent;
 use crate::provider::{Progress, ProviderResult, Refused, Status};
 use crate::services::Operation;
 use crate::state::ResourceState;
@@ -534,9 +535,13 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         (Operation::Delete, "InvalidRequest", "it has a dependent object", minutes(12), false),
     ];
     for (operation, code, message, lasts, expected) in table {
-        let found = super::is_final(&failure(code, message), operation, lasts, true, "cdkd-exec");
+        let found =
+            super::is_final(&failure(code, message), &intent("1", operation), lasts, true, "cdkd-exec");
         assert_eq!(found, expected, "{operation:?} {code} after {lasts}");
     }
+
+    let second_try = Intent { is_second_try: true, ..intent("1", Operation::Update) };
+    assert!(super::is_final(&failure("NotUpdatable", ""), &second_try, minutes(1), true, "cdkd-exec"));
 }
 
 #[test]
