@@ -144,7 +144,17 @@ impl StackRecordStore {
         let at = key.state(&settings.prefix);
         let place = self.places.entry(path.to_owned()).or_default();
         let condition = place.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
-        match store.put(&settings.state_bucket, &at, record.to_bytes(), condition).await? {
+        let written = match store.put(&settings.state_bucket, &at, record.to_bytes(), condition).await {
+            // Only the response may be lost. Without the new `ETag`, each later write of this invocation would fail.
+            Err(error) if error.code() == Code::ServiceUnavailable => {
+                match store.get(&settings.state_bucket, &at).await {
+                    Ok(Some(found)) if found.body == record.to_bytes() => Written::Yes(found.etag),
+                    _ => return Err(error),
+                }
+            }
+            written => written?,
+        };
+        match written {
             Written::Yes(etag) => place.etag = Some(etag),
             Written::Lost | Written::Gone => return Err(conflict(&key)),
         }
