@@ -71,6 +71,9 @@ pub struct Step {
     pub faults: Vec<Fault>,
     #[serde(skip_serializing_if = "is_default")]
     pub beside: Option<Overlap>,
+    /// Whether the team deploys the old app or the corrected one at once if the run fails.
+    #[serde(rename = "seeksWayOn", skip_serializing_if = "is_default")]
+    pub seeks_way_on: bool,
 }
 
 /// A second run, which starts while the first is at work.

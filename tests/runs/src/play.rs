@@ -4,14 +4,15 @@ mod adoptions;
 pub mod laws;
 mod moves;
 mod rollbacks;
+mod way_on;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cdkd_core::input::options::{Approval, OnExportChange, OnExportRemoval, Options};
+use cdkd_core::input::options::{Approval, OnExportRemoval, Options};
 use serde_json::{Value, json};
 
-use crate::app::{Apps, Edit, Kind, STACKS, Setting, Slot, Source, Stack, StackName, app_of, is_nested};
+use crate::app::{Apps, Edit, Kind, STACKS, Slot, Source, Stack, StackName, app_of, is_nested};
 use crate::aws::cloud::queue_url;
 use crate::aws::faults::{Fault, Faults};
 use crate::aws::{ACCOUNT, ALARM, Account, REGION, UPLOADS_BUCKET, region_of};
@@ -42,6 +43,8 @@ struct Player<'a> {
     lasting: BTreeSet<u64>,
     /// The stacks that a deploy with an expiry may have created.
     may_expire: BTreeSet<StackName>,
+    /// The app that was live before the last steps, if these have all failed to change it.
+    failed_app: Option<way_on::LiveApp>,
 }
 
 /// Plays the steps, and with `finishes` also looks for a dead end after them.
@@ -62,6 +65,7 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
         lasting: BTreeSet::new(),
         past: Past::default(),
         may_expire: BTreeSet::new(),
+        failed_app: None,
     };
     if history.only_moves {
         Box::pin(player.play_moves(history, finishes)).await?;
@@ -99,6 +103,7 @@ fn tidied(mut input: Value) -> Value {
 impl Player<'_> {
     async fn step(&mut self, step: &Step) -> Result<(), Violation> {
         self.apps.edit(&step.edits);
+        let failed_app = self.failed_app.take();
         let Some(intent) = self.prepare(&step.action).await? else { return Ok(()) };
         let mut beside = None;
         if let Some(overlap) = &step.beside {
@@ -106,8 +111,21 @@ impl Player<'_> {
             beside = self.prepare(&overlap.action).await?.map(|intent| (overlap.after, intent));
         }
         let of_cloudformation = self.settings_in_cloudformation();
+        let app = intent.stacks.first().copied().map(app_of);
+        let old_app = match failed_app {
+            Some(old) if Some(old.app) == app => Some(old),
+            _ => app.and_then(|app| self.live_app(app)),
+        };
+
         let (run, _) = self.run(intent.clone(), beside, &step.faults).await?;
         Box::pin(self.run_started()).await?;
+        if run.intent.changes_resources() && !run.has_succeeded() && step.beside.is_none() {
+            self.failed_app = old_app;
+        }
+        if step.seeks_way_on {
+            Box::pin(self.check_way_on()).await?;
+        }
+
         match step.action {
             Action::Plan(_) => self.save(&run),
             // The documentation says to start an interrupted adoption again.
@@ -694,42 +712,6 @@ impl Player<'_> {
             self.step(&Step { action: Action::Expire, ..Step::default() }).await?;
         }
         self.checker.check_nothing_is_left(self.account)
-    }
-
-    /// An app may be refused for a lasting reason, but not for what earlier runs have left unfinished.
-    async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<(), Violation> {
-        let options = Options {
-            on_export_change: OnExportChange::Follow,
-            on_export_removal: OnExportRemoval::Retire,
-            ..Options::default()
-        };
-        let deploy = Deploy { app, options, adopts_resources: true, ..Deploy::default() };
-        let last = self.apps.clone();
-        let mut failures = Vec::new();
-        for (edits, moves_equal) in [(vec![], true), (vec![Edit::Revert(app)], false)] {
-            self.apps = last.clone();
-            self.apps.edit(&edits);
-            let repairs = STACKS.map(|name| {
-                [Edit::Set(name, Setting::Broken(false)), Edit::Set(name, Setting::Protected(false))]
-            });
-            self.apps.edit(repairs.as_flattened());
-            let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
-            else {
-                return Ok(());
-            };
-            match self.run(intent, None, &[]).await? {
-                (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
-                (run, _) if run.has_succeeded() && self.account.reads_settings.get() => {
-                    return Box::pin(self.check_stays_unchanged(&deploy, &run)).await;
-                }
-                _ => return Ok(()),
-            }
-        }
-        Err(Violation::new(
-            Invariant::NoDeadEnd,
-            "neither the last app nor the one before can be deployed",
-            &format!("{failures:?}"),
-        ))
     }
 }
 

@@ -13,7 +13,8 @@ pub async fn release(intent: Intent, alone: bool) -> Run {
     account().tell(|| format!("cdkdctl release {:?}", intent.stacks));
     let mut run = Run { intent, ..Run::default() };
     if let Err(error) = Box::pin(steps(&mut run, alone)).await {
-        run.failure = Some(Failure { code: error.code.clone(), message: error.message.clone() });
+        run.failure =
+            Some(Failure { code: error.code.clone(), message: error.message.clone(), hint: String::new() });
     }
     account().tell(|| format!("cdkdctl release ends: {:?}", run.failure));
     run

@@ -147,6 +147,14 @@ impl Intent {
 pub struct Failure {
     pub code: String,
     pub message: String,
+    pub hint: String,
+}
+
+impl Failure {
+    pub fn new(code: &str, error: &Error) -> Self {
+        let hint = error.hint_text().unwrap_or_default().to_owned();
+        Self { code: code.to_owned(), message: error.message().to_owned(), hint }
+    }
 }
 
 /// A run that has ended.
@@ -171,6 +179,11 @@ impl Run {
 
     pub fn outcome(&self, stack: StackName) -> &str {
         self.outcomes.get(&stack).map_or("", String::as_str)
+    }
+
+    /// Whether the result says that a delete has failed again. Those that wait for it stay pending too.
+    pub fn warns_of_pending_delete(&self) -> bool {
+        self.result["warnings"].to_string().contains("its delete stays pending")
     }
 
     /// Whether the result says that a failed create has left this resource, which cdkd may not delete without
@@ -205,10 +218,7 @@ impl Run {
     pub async fn invoke(intent: Intent) -> Self {
         account().tell(|| format!("cdkd-{}: {}", intent.machine, intent.input));
         let end = lambda::invoke(intent.machine, intent.input.clone(), None).await;
-        let failure = end
-            .as_ref()
-            .err()
-            .map(|error| Failure { code: error.error.clone(), message: error.explain().message().into() });
+        let failure = end.as_ref().err().map(|error| Failure::new(&error.error, &error.explain()));
         Self { intent, failure, output: end.unwrap_or_default(), ..Self::default() }
     }
 
@@ -227,9 +237,10 @@ impl Run {
             }
             End::Failed(error) => {
                 let cause: Value = serde_json::from_str(&error.cause).unwrap_or_default();
-                let message =
-                    cause.get("code").map_or(error.cause, |_| Error::from_cause(&cause).message().to_owned());
-                run.failure = Some(Failure { code: error.error, message });
+                run.failure = Some(match cause.get("code") {
+                    Some(_) => Failure::new(&error.error, &Error::from_cause(&cause)),
+                    None => Failure { code: error.error, message: error.cause, hint: String::new() },
+                });
                 cause["details"]["stacks"].clone()
             }
             End::Stopped => {

@@ -162,6 +162,8 @@ pub struct Change {
     pub type_name: String,
     /// The resources that have named this one at that moment, if it is a delete.
     pub users: Vec<String>,
+    /// The resource as it was just before.
+    pub found: Option<Resource>,
     /// The serial of the resource, or why the change was refused.
     pub result: Result<u64, Refusal>,
 }
@@ -343,6 +345,7 @@ impl Cloud {
             id: id.to_owned(),
             type_name,
             users,
+            found: self.resources.get(id).cloned(),
             result,
         });
         let resource = resource?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Account;
 use super::cloud::{Actor, Operation, text};
-use super::faults::{Failing, FaultTiming, failure};
+use super::faults::{Failing, FaultTiming, MESSAGE, failure};
 use super::services::unknown;
 use crate::runtime;
 
@@ -73,7 +73,7 @@ pub fn answer(
             if let Some(failing) =
                 account.faults.borrow_mut().failing.take_if(|failing| failing.timing == FaultTiming::Early)
             {
-                return Err(failure(400, failing.code(false), "a fault of the history"));
+                return Err(failure(400, failing.code(false), MESSAGE));
             }
             let model = handlers.read(type_name, identifier).ok_or_else(not_found)?;
             return Ok(

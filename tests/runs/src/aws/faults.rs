@@ -102,12 +102,38 @@ pub struct Fault {
     pub code: HandlerError,
 }
 
+/// What AWS says of a request that a fault has hit.
+pub const MESSAGE: &str = "a fault of the history";
+
+/// A fault that has happened.
+#[derive(Clone, Debug)]
+pub struct Incident {
+    pub target: Target,
+    pub mishap: Mishap,
+    /// The action of the request, and what it was about.
+    pub request: String,
+}
+
+impl Incident {
+    /// Whether the request is not worth another try.
+    pub fn is_lasting(&self) -> bool {
+        match self.mishap {
+            Mishap::Refused => self.target != Target::Read,
+            Mishap::FailsEarly | Mishap::FailsMidway | Mishap::FailsLate => true,
+            _ => false,
+        }
+    }
+
+    pub fn is_delete(&self) -> bool {
+        self.request.to_lowercase().starts_with("delete")
+    }
+}
+
 #[derive(Default)]
 pub struct Faults {
     planned: Vec<Fault>,
     counts: BTreeMap<Target, u32>,
-    /// The mishaps that have happened.
-    pub happened: Vec<Mishap>,
+    pub happened: Vec<Incident>,
     /// How the current request is to fail. The service that reports this takes it.
     pub failing: Option<Failing>,
 }
@@ -120,9 +146,7 @@ impl Faults {
     fn next(&mut self, on: Target) -> Option<Fault> {
         let count = self.counts.entry(on).or_default();
         let at = std::mem::replace(count, *count + 1);
-        let fault = *self.planned.iter().find(|fault| (fault.on, fault.at) == (on, at))?;
-        self.happened.push(fault.mishap);
-        Some(fault)
+        self.planned.iter().find(|fault| (fault.on, fault.at) == (on, at)).copied()
     }
 }
 
@@ -144,11 +168,13 @@ pub async fn serve<T>(
     let found = caller.and_then(|caller| Some((caller, account.faults.borrow_mut().next(target)?)));
     let Some((caller, Fault { mishap, code, .. })) = found else { return effect() };
     account.tell(|| format!("    FAULT {mishap:?} {code:?}: {}", what()));
-    let unavailable = || failure(503, "ServiceUnavailable", "a fault of the history");
+    account.faults.borrow_mut().happened.push(Incident { target, mishap, request: what() });
+
+    let unavailable = || failure(503, "ServiceUnavailable", MESSAGE);
     match mishap {
         // Without the permission to read, cdkd takes some things for missing, as its documentation says.
         Mishap::Refused if target != Target::Read => {
-            return Err(failure(403, "AccessDenied", "a fault of the history"));
+            return Err(failure(403, "AccessDenied", MESSAGE));
         }
         Mishap::Refused | Mishap::Unavailable => return Err(unavailable()),
         Mishap::Throttled => return Err(failure(400, "ThrottlingException", "Rate exceeded")),

@@ -44,6 +44,7 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
             id,
             type_name: CUSTOM.to_owned(),
             users: Vec::new(),
+            found: None,
             result,
         });
         return Err(failure(404, "ResourceNotFoundException", "Function not found"));

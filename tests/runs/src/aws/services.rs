@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::cloud::{Actor, Cloud, Operation, QUEUE, Refusal, queue_url, text};
 use super::cloud_control::{Call, Ended, ResourceHandlers};
-use super::faults::{Failing, failure};
+use super::faults::{Failing, MESSAGE, failure};
 use super::{ACCOUNT, LEAKED, SECRET, account, settings};
 
 pub fn unknown(action: &str) -> ! {
@@ -34,9 +34,7 @@ impl ResourceHandlers for Cloud {
             Operation::Delete => self.delete(actor, id).map(|()| (*id).to_owned()),
         };
         let error = match done {
-            Ok(_) => {
-                failing.map(|failing| (failing.code(false).to_owned(), "a fault of the history".to_owned()))
-            }
+            Ok(_) => failing.map(|failing| (failing.code(false).to_owned(), MESSAGE.to_owned())),
             Err(refusal) => {
                 let is_invalid = matches!(refusal, Refusal::NoAsset | Refusal::InUse);
                 let code = if is_invalid { Refusal::InvalidRequest } else { refusal };

@@ -1,10 +1,5 @@
 //! Checks what the runs have done to resources: whose they were, with which role, whether that was allowed, and the rollback.
 
-use std::collections::BTreeMap;
-
-use serde_json::Value;
-
-use super::view::View;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, QUEUE};
@@ -28,7 +23,7 @@ impl Scene<'_> {
         }
         for (stack, runs) in STACKS.map(|stack| (stack, self.runs_of(stack))) {
             if let &[run] = runs.as_slice() {
-                self.check_rollback(run, stack)?;
+                self.check_published_values(run, stack)?;
                 self.check_destroy(run, stack)?;
                 self.check_retired(run, stack)?;
             }
@@ -131,7 +126,8 @@ impl Scene<'_> {
             || versions.iter().any(|version| role_name(version.role) == change.actor.role)
     }
 
-    fn check_rollback(&self, run: &Run, stack: StackName) -> Checked {
+    /// A stack that is rolled back or not started publishes what it has published before.
+    fn check_published_values(&self, run: &Run, stack: StackName) -> Checked {
         // Moves are not rolled back, and neither is what an earlier run has left.
         if !["rolledBack", "notStarted"].contains(&run.outcome(stack))
             || run.intent.moves
@@ -140,20 +136,8 @@ impl Scene<'_> {
         {
             return Ok(());
         }
-        let own = |view: &View| -> BTreeMap<u64, Value> {
-            let own = view.resources.iter().filter(|(_, resource)| self.checker.owns(stack, resource.serial));
-            // What a template retains stays after its create.
-            let own = own.filter(|(id, resource)| {
-                self.before.resources.contains_key(*id) || !self.checker.may_stay.contains(&resource.serial)
-            });
-            own.map(|(_, resource)| (resource.serial, resource.comparable_properties())).collect()
-        };
-        let before = own(self.before);
-        let after = own(self.after);
+
         let as_before = |what| (Invariant::RolledBackMeansAsBefore, what);
-        ensure(before == after, as_before("the resources differ"), || {
-            format!("{stack} had {before:?} and has {after:?}")
-        })?;
         let before = self.before.stack(stack);
         let after = self.after.stack(stack);
         let are_equal = (before.version, &before.parameter, &before.exports)
@@ -166,8 +150,8 @@ impl Scene<'_> {
         // A fault may keep exports that nobody imports from coming back.
         // A retired one does not come back either, since it must get no new importers.
         let retired = &self.before.stack(stack).retired;
-        let has_all =
-            self.has_faults || before.keys().all(|name| after.contains_key(name) || retired.contains(*name));
+        let has_all = self.has_faults()
+            || before.keys().all(|name| after.contains_key(name) || retired.contains(*name));
         // The proxy stack of an adoption has only the exports in use at first.
         let had_proxy = !before.is_empty() || self.checker.known(stack).proxy_exports != Some(false);
         let exports = &self.before.stack(stack).exports;

@@ -92,7 +92,7 @@ impl Scene<'_> {
             && run.intent.absent.contains(&stack)
             && has_name
             && self.checker.can_follow(stack)
-            && self.checker.deploys.has_revision(stack);
+            && self.checker.past.has_revision(stack);
         let after = self.after.stack(stack);
         let what = (Invariant::SuccessMeansTheTemplate, "a prune leaves a stack that has left the app");
         ensure(!is_due || !after.has_record || !after.retired.is_empty(), what, || stack.to_string())

@@ -2,17 +2,18 @@
 
 mod alarms;
 mod changes;
-mod deploys;
 mod early;
 mod held;
 mod leaving;
 mod owners;
 mod parts;
+mod past;
 mod plans;
 mod reads;
 mod refusals;
-mod restored;
+mod rollbacks;
 mod template;
+mod undo;
 pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,12 +21,13 @@ use std::fmt;
 
 use serde_json::json;
 
-use self::deploys::PastDeploys;
+use self::past::Past;
 pub use self::refusals::Reason;
 use self::view::View;
 
 use crate::app::{STACKS, Source, Stack, StackName};
 use crate::aws::cloud::{Change, Operation, named_by};
+use crate::aws::faults::Incident;
 use crate::aws::reviewer::Verdict;
 use crate::aws::{Account, REGION, STATE_BUCKET, region_of};
 use crate::history::Rule;
@@ -40,6 +42,10 @@ pub enum Invariant {
     Ownership,
     SuccessMeansTheTemplate,
     RolledBackMeansAsBefore,
+    /// After a failed deploy, the picture of a stack is the one before, whatever the run says.
+    FailedDeployIsUndone,
+    /// After a rollback, the picture is one that a complete deploy has left.
+    RollbackReturnsToCompleteDeploy,
     PlanIsAnUpperBound,
     /// A dry run foresees exactly what the run right after it refuses.
     DryRunForesees,
@@ -123,8 +129,6 @@ struct Known {
     settings: Option<Settings>,
     /// Whether its app has told cdkd the dependencies of the version that it has published.
     has_dependencies_on_record: bool,
-    /// The serials that its queues had when it was last deployed, by their paths, if that is certain.
-    published_queues: Option<BTreeMap<String, u64>>,
 }
 
 #[derive(Default)]
@@ -136,7 +140,7 @@ pub struct Checker {
     /// All stacks that were ever synthesized, by the number in their output.
     versions: Vec<Stack>,
     known: BTreeMap<StackName, Known>,
-    deploys: PastDeploys,
+    past: Past,
     /// The stacks that may change each resource, by its serial. It has several while it moves.
     owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The stacks that have ever had each resource, by its serial.
@@ -166,8 +170,7 @@ struct Scene<'a> {
     changes: &'a [Change],
     /// What the review function has answered.
     verdicts: &'a [Verdict],
-    /// Whether a fault has happened.
-    has_faults: bool,
+    faults: &'a [Incident],
 }
 
 const COMPLETE: [&str; 2] = ["deployed", "unchanged"];
@@ -220,10 +223,9 @@ impl Checker {
     pub fn note_earlier_version(&mut self, account: &Account) {
         self.view = View::of(account);
         self.has_earlier_records = true;
-        self.deploys.lose_revisions();
+        self.past.lose_revisions();
         for known in self.known.values_mut() {
             known.has_dependencies_on_record = false;
-            known.published_queues = None;
         }
     }
 
@@ -285,7 +287,7 @@ impl Checker {
     pub fn check(&mut self, account: &Account, runs: &[Run]) -> Result<Option<Reason>, Violation> {
         let after = View::of(account);
         let changes = std::mem::take(&mut account.cloud.borrow_mut().changes);
-        let has_faults = !account.faults.borrow().happened.is_empty();
+        let faults = account.faults.borrow().happened.clone();
         self.note_forgotten(runs);
         self.note_owners(account, runs, &after, &changes);
         self.note_readers(runs, &after, &changes);
@@ -297,7 +299,7 @@ impl Checker {
             after: &after,
             changes: &changes,
             verdicts: &verdicts,
-            has_faults,
+            faults: &faults,
         };
         scene.check_secrets(account)?;
         scene.check_held(account)?;
@@ -307,13 +309,13 @@ impl Checker {
         scene.check_leaving()?;
         scene.check_plans()?;
         scene.check_alarms()?;
-        scene.check_aims()?;
-        scene.check_restored()?;
+        scene.check_undo()?;
+        scene.check_rollback()?;
         scene.check_owners()?;
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
-        self.deploys = scene.deploys_after();
+        self.past = scene.past_after();
         self.known = known.into();
         self.note_imported(runs, &after);
         self.early_outcomes.extend(early_outcomes);
@@ -330,9 +332,9 @@ impl Checker {
             .map(|run| &run.intent)
             .filter(|intent| intent.is_rollback() && intent.changes_resources())
         {
-            let (undoings, _) = self.deploys.undoings(intent);
+            let reach = self.past.reach(intent);
             for stack in intent.stacks.iter().copied() {
-                for (path, id) in undoings.iter().flat_map(|undoing| undoing.forgotten(stack)) {
+                for (path, id) in reach.pictures_of(stack).flat_map(|picture| &picture.forgotten) {
                     self.known.entry(stack).or_default().forgotten.insert(path.clone(), id.clone());
                     let now = self.view.stack(stack).ids.get(path).and_then(|id| self.view.resources.get(id));
                     self.may_stay.extend(now.map(|resource| resource.serial));
@@ -547,9 +549,13 @@ impl Checker {
 }
 
 impl<'a> Scene<'a> {
+    const fn has_faults(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
     /// Whether nothing has disturbed the only run.
     const fn is_calm(&self) -> bool {
-        self.runs.len() == 1 && !self.has_faults
+        self.runs.len() == 1 && !self.has_faults()
     }
 
     /// Returns the runs that may have changed a stack.
@@ -649,7 +655,7 @@ impl<'a> Scene<'a> {
         let has_calls = self.changes.iter().any(|change| change.actor.stack.starts_with(stack));
         match run.outcome(stack) {
             _ if !run.intent.changes_resources() => false,
-            _ if self.has_faults
+            _ if self.has_faults()
                 || run.intent.moves && self.before.stack(stack).ids != self.after.stack(stack).ids =>
             {
                 true
@@ -715,7 +721,6 @@ impl<'a> Scene<'a> {
             seen.exports.keys().map(|export| (export.clone(), self.origins_of_export(export))).collect();
         known.proxy_exports = self.proxy_exports(name);
         known.has_released_revision |= known.was_released;
-        known.published_queues = self.published_queues_after(name);
         for run in &runs {
             let is_published =
                 run.intent.versions.get(&name).is_some_and(|version| seen.version == Some(*version));

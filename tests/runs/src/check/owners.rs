@@ -27,7 +27,7 @@ impl Scene<'_> {
                     ownership("a deployed stack has another owner"),
                     detail,
                 )?;
-            } else if before.was_deployed && after.has_record && self.checker.deploys.has_revision(stack) {
+            } else if before.was_deployed && after.has_record && self.checker.past.has_revision(stack) {
                 ensure(
                     after.app == before.app,
                     ownership("a stack that is not chosen changes its owner"),

@@ -214,7 +214,7 @@ impl Scene<'_> {
             self.checker.owns(name, resource.serial)
                 && !bound.contains(id)
                 && !self.checker.may_stay.contains(&resource.serial)
-                && !(has_other_owner && (is_elsewhere || self.has_faults))
+                && !(has_other_owner && (is_elsewhere || self.has_faults()))
         };
         let extra = self.after.resources.iter().find(is_extra);
         ensure(extra.is_none(), success("a stack keeps a resource that its template does not have"), || {
@@ -285,7 +285,7 @@ impl Scene<'_> {
         let Some(has_exports) = self.proxy_exports(name) else {
             return Ok(());
         };
-        if !seen.has_record || is_pending && self.has_faults {
+        if !seen.has_record || is_pending && self.has_faults() {
             return Ok(());
         }
         let plain = |(export, value): (&String, &String)| {
@@ -448,10 +448,10 @@ impl Scene<'_> {
                         || imports.values().any(|values| values.len() != 1)
                         || self.checker.known(name).may_have_passing_value
                         // The record of an earlier version of cdkd does not say which values the stack has.
-                        || !self.checker.deploys.has_revision(name)
+                        || !self.checker.past.has_revision(name)
                         || !self.outdated_reads(self.before, name).is_empty();
                 ensure(
-                    !has_followed || may_be_stale || self.has_faults,
+                    !has_followed || may_be_stale || self.has_faults(),
                     success("a consumer without an old value is deployed"),
                     detail,
                 )?;

@@ -102,6 +102,9 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     for _ in 0..generator.random.u8(4..10) {
         steps.extend(generator.steps());
     }
+    for step in &mut steps {
+        step.seeks_way_on = generator.chance(40);
+    }
     let stacks_per_wave = match seed % 8 {
         3 => Some(1),
         7 => Some(2),

@@ -19,7 +19,7 @@ use super::cloud::Cloud;
 use super::types::PARAMETER;
 use crate::Coverage;
 use crate::app::StackName;
-use crate::aws::faults::{Fault, Faults, Mishap};
+use crate::aws::faults::{Fault, Faults};
 use crate::aws::lambda::Tuning;
 use crate::aws::{ACCOUNT, Account, REGION, RUNS_BUCKET, STATE_BUCKET, UPLOADS_BUCKET, parsed};
 use crate::check::Violation;
@@ -37,13 +37,21 @@ struct Player<'a> {
     torn: BTreeSet<StackName>,
     /// The stack and the template of the last successful deploy.
     last_good: Option<(StackName, Value)>,
+    /// The outcomes of the runs since, with their stacks.
+    later_runs: Vec<(StackName, String)>,
 }
 
 pub async fn play(account: &Account, history: &History, family: usize) -> Result<Coverage, Violation> {
     account.things.are_in_use.set(true);
     account.things.cloud.replace(Cloud::new());
-    let mut player =
-        Player { account, app: App::new(family), uploads: 0, torn: BTreeSet::new(), last_good: None };
+    let mut player = Player {
+        account,
+        app: App::new(family),
+        uploads: 0,
+        torn: BTreeSet::new(),
+        last_good: None,
+        later_runs: Vec::new(),
+    };
     let mut coverage = Coverage { histories: 1, ..Coverage::default() };
     for (number, step) in history.steps.iter().enumerate() {
         account.tell(|| format!("---- step {number}"));
@@ -54,6 +62,10 @@ pub async fn play(account: &Account, history: &History, family: usize) -> Result
     }
 
     if history.reads_settings {
+        if Box::pin(player.check_way_on()).await.map_err(|violation| violation.at(history.steps.len()))? {
+            *coverage.ends.entry("a way on after a failure".to_owned()).or_default() += 1;
+        }
+
         let checked = Box::pin(player.check_stays_unchanged()).await;
         let end = checked.map_err(|violation| violation.at(history.steps.len()))?;
         *coverage.ends.entry(end.to_owned()).or_default() += 1;
@@ -84,6 +96,18 @@ impl Player<'_> {
             self.app.template(change.stack, change.fails_at_the_end)
         };
         self.account.tell(|| format!("{stack} gets {}", template["Resources"]));
+        self.run_and_check(change, template, faults, imported).await
+    }
+
+    async fn run_and_check(
+        &mut self,
+        change: &Change,
+        template: Value,
+        faults: &[Fault],
+        imported: Map<String, Value>,
+    ) -> Result<String, Violation> {
+        let stack = STACKS[change.stack];
+        let was_torn = self.torn.contains(&stack);
         let played = self.run(change, template, faults, imported).await;
         check::check(&mut self.account.things.cloud.borrow_mut(), &played, was_torn)?;
         if !played.imported.is_empty() {
@@ -96,6 +120,9 @@ impl Player<'_> {
         }
         if played.outcome == "deployed" {
             self.last_good = Some((stack, played.template));
+            self.later_runs.clear();
+        } else {
+            self.later_runs.push((stack, played.outcome.clone()));
         }
         Ok(played.outcome)
     }
@@ -127,17 +154,15 @@ impl Player<'_> {
         });
         let run = self.execute(stack, &template, input, faults).await;
         let plan = self.plan_of(&run, stack);
-        // From its second failure on, a delete only causes a warning.
-        let warns_of_delete = run.result["warnings"].to_string().contains("its delete stays pending");
         let outcome = match (run.outcome(stack), run.failure.as_ref().map(|failure| failure.code.as_str())) {
             _ if run.is_stopped => "stopped",
-            ("deployed", _) if warns_of_delete => "deletesPending",
+            // From its second failure on, a delete only causes a warning.
+            ("deployed", _) if run.warns_of_pending_delete() => "deletesPending",
             ("unchanged", _) => "deployed",
             (_, Some("StackNotFound")) if change.is_destroy => "destroyed",
             (_, Some(_)) if plan.is_none() => "refused",
             (outcome, _) => outcome,
         };
-        let mishaps = account.faults.take().happened;
         Played {
             stack,
             plan: plan.unwrap_or_else(|| Plan::new(&key_of(stack))),
@@ -149,8 +174,8 @@ impl Player<'_> {
                     .as_ref()
                     .map(|failure| json!({ "code": failure.code, "message": failure.message }))
             }),
-            has_met_fault: mishaps.iter().any(|mishap| *mishap != Mishap::Dies),
-            has_died: mishaps.iter().any(|mishap| matches!(mishap, Mishap::Dies | Mishap::Killed)),
+            is_undone: !change.no_rollback && !change.is_destroy,
+            faults: account.faults.take().happened,
             template,
             imported,
             adopted,
@@ -176,7 +201,9 @@ impl Player<'_> {
         self.account.things.cloud.borrow_mut().expect_run(template.clone());
         let run = Box::pin(Run::execute(Intent { machine, input, ..Intent::default() })).await;
         self.account.lambda.idle().await;
-        self.account.things.cloud.borrow_mut().begin_run(stack);
+
+        let mut cloud = self.account.things.cloud.borrow_mut();
+        cloud.begin_run(stack);
         run
     }
 

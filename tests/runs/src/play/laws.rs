@@ -40,14 +40,16 @@ impl Player<'_> {
         }
 
         // The deploy has announced that a later one removes its retired exports.
-        if deployed.intent.stacks.iter().any(|stack| !self.checker.view.stack(*stack).retired.is_empty()) {
-            return Ok(());
-        }
+        let has_work =
+            deployed.intent.stacks.iter().any(|stack| !self.checker.view.stack(*stack).retired.is_empty());
 
         let Some(again) = self.deploy(deploy) else { return Ok(()) };
         let (run, _) = self.run(again, None, &[]).await?;
         if let Some(failure) = &run.failure {
             return Err(violation(&format!("the same app fails with {}", failure.code), &failure.message));
+        }
+        if has_work {
+            return Ok(());
         }
         self.check_nothing_has_changed(&run, deployed, &outputs)
     }

@@ -1,5 +1,6 @@
-//! Confirms the reason of each failure that no fault and no other run explains.
+//! Confirms the reason of each failure.
 
+mod disturbances;
 mod lookups;
 mod moves;
 mod rollbacks;
@@ -48,9 +49,10 @@ impl Scene<'_> {
         else {
             return Ok(None);
         };
-        if !self.is_calm() {
+        if self.is_caused_by_fault(run, failure) || self.is_caused_by_other_run(failure) {
             return Ok(None);
         }
+
         let what = format!("{:?} fails with {}", run.intent.command, failure.code);
         // A dry run has the reasons of the run that it stands for.
         let mut run = run.clone();
@@ -61,7 +63,9 @@ impl Scene<'_> {
             stacks.leave_out_stranded_readers();
             reason = stacks.reason(&failure.code);
         }
-        reason.map(Some).ok_or_else(|| Violation::new(Invariant::NoNeedlessRefusal, &what, &failure.message))
+
+        let detail = || format!("{} {:?}", failure.message, self.faults);
+        reason.map(Some).ok_or_else(|| Violation::new(Invariant::NoNeedlessRefusal, &what, &detail()))
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::PlannedStacks;
 use crate::app::{Kind, Source, StackName};
-use crate::check::deploys::Undoing;
+use crate::aws::cloud::Resource;
+use crate::check::past::{Completion, PastRun, Purpose, Reach};
 
 impl PlannedStacks<'_> {
     /// Whether an export names a queue in whose place a rollback puts that of the earlier deploy, which still exists.
@@ -16,58 +17,89 @@ impl PlannedStacks<'_> {
         if !intent.is_rollback() {
             return false;
         }
-        let returns = |(path, serial): (&String, &u64)| {
+        let returns = |(path, was): (&String, &Resource)| {
             let current = before.stack(stack).ids.get(path).filter(|id| origins.contains(*id));
-            let earlier = before.resources.iter().find(|(_, resource)| resource.serial == *serial);
+            let earlier = before.resources.iter().find(|(_, resource)| resource.serial == was.serial);
             current.zip(earlier).is_some_and(|(current, (earlier, _))| current != earlier)
         };
-        let (undoings, _) = checker.deploys.undoings(intent);
-        undoings.iter().filter_map(|undoing| undoing.published_queues(stack)).flatten().any(returns)
+        checker.past.reach(intent).pictures_of(stack).flat_map(|picture| &picture.resources).any(returns)
     }
 
     pub(super) fn refuses_rollback(&self, code: &str) -> bool {
         let checker = self.scene.checker;
         let intent = &self.run.intent;
-        let (undoings, may_lack_run) = checker.deploys.undoings(intent);
-        let any = |has: &dyn Fn(&Undoing<'_>, StackName) -> bool| {
-            undoings.iter().any(|undoing| undoing.stacks().any(|stack| has(undoing, stack)))
-        };
+        let reach = checker.past.reach(intent);
+        let stacks = &reach.stacks() | &intent.named_stacks();
+        let any = |has: &dyn Fn(StackName) -> bool| stacks.iter().copied().any(has);
+        let seen = |stack: StackName| self.scene.before.stack(stack);
+
         match code {
-            "StackNotFound" => {
-                intent.named_stacks().iter().any(|name| checker.deploys.may_lack_history(*name))
-            }
+            "StackNotFound" => intent.named_stacks().iter().any(|name| checker.past.may_lack_history(*name)),
             "CannotRollBack" => {
-                may_lack_run
-                    || checker.deploys.may_be_ambiguous(intent)
-                    || undoings.iter().any(Undoing::may_be_impossible)
+                !reach.is_certain
+                    || any(&|stack| reach.may_lack_revision(stack))
+                    || is_first_deploy(&reach)
+                    || self.may_split_move(&reach)
+                    || self.may_be_ambiguous(&reach)
                     || self.names_queue_by_other_stack()
                     || intent.moves && self.planned.keys().any(|name| !checker.is_plain(*name))
             }
             // A stack that comes back, or a resource that was retained, may have another owner by now.
-            "CannotAdopt" => {
-                !checker.adopted.is_empty() || any(&|_, stack| checker.known(stack).was_released)
-            }
-            "DeployedByCloudFormation" => {
-                any(&|_, stack| self.scene.before.stack(stack).is_in_cloudformation)
-            }
-            "TerminationProtected" => {
-                any(&|undoing, stack| undoing.may_destroy(stack) && self.is_protected(stack))
-            }
-            "ParameterNotFound" => undoings.iter().any(|undoing| self.has_lost_switch(undoing)),
-            "UnsupportedStateVersion" => any(&|_, stack| self.scene.before.stack(stack).is_of_newer_tool),
+            "CannotAdopt" => !checker.adopted.is_empty() || any(&|stack| checker.known(stack).was_released),
+            "DeployedByCloudFormation" => any(&|stack| seen(stack).is_in_cloudformation),
+            "TerminationProtected" => any(&|stack| {
+                reach.pictures().any(|picture| !picture.contains_key(&stack)) && self.is_protected(stack)
+            }),
+            "ParameterNotFound" => any(&|stack| self.has_lost_switch(&reach, stack)),
+            "UnsupportedStateVersion" => any(&|stack| seen(stack).is_of_newer_tool),
             _ => false,
         }
     }
 
-    /// Whether a stack goes back to a version that reads a switch which is gone, and which the rollback does not bring back.
-    fn has_lost_switch(&self, undoing: &Undoing<'_>) -> bool {
-        let stacks = || undoing.versions().map(|version| &self.scene.checker.versions[version]);
-        let returns = |mark: u8| {
-            let mut resources = stacks().flat_map(|stack| stack.resources.values());
-            resources.any(|resource| resource.kind == Kind::Switch && resource.mark == mark)
+    /// Whether a resource has moved between two stacks, of which only one may go back. Both do if one complete deploy is undone.
+    fn may_split_move(&self, reach: &Reach<'_>) -> bool {
+        let mut since = reach.past.runs.iter().skip(reach.targets.start);
+        let later: Vec<&PastRun> = reach.later_runs().collect();
+        let is_simple = matches!(later[..], [only] if only.completion == Completion::Complete)
+            && !reach.past.runs[reach.targets.start].has_move
+            && self.run.intent.named_stacks().is_empty();
+
+        !is_simple && since.any(|run| run.has_move)
+    }
+
+    /// Whether the user has to name a run, because others have deployed the stacks too, or the user several apps.
+    fn may_be_ambiguous(&self, reach: &Reach<'_>) -> bool {
+        let intent = &self.run.intent;
+        if intent.input["rollbackTo"] != "previous" {
+            return false;
+        }
+
+        let stacks = reach.stacks();
+        let is_in_the_way = |run: &PastRun| match run.purpose {
+            Purpose::Deploy { .. } => {
+                reach.undone.iter().any(|undone| run.purpose != undone.purpose || run.has_overlapped)
+            }
+            Purpose::Rollback { is_named } => is_named,
+            Purpose::Redeploy | Purpose::Other => false,
         };
-        let mut switches = stacks().filter_map(|stack| stack.optional.as_ref()?.switch);
-        switches.any(|mark| self.scene.before.switch(mark).is_none() && !returns(mark))
+        if reach.later_runs().any(|run| !run.touched.is_disjoint(&stacks) && is_in_the_way(run)) {
+            return true;
+        }
+
+        let own =
+            Purpose::Deploy { author: intent.input["startedBy"].as_str().unwrap_or_default().to_owned() };
+        let deploys = || reach.past.runs.iter().filter(|run| run.purpose == own);
+        let are_apart = |one: &PastRun, other: &PastRun| {
+            one.chosen.is_disjoint(&other.chosen) && (one.app.is_none() || one.app != other.app)
+        };
+        intent.named_stacks().is_empty() && deploys().any(|one| deploys().any(|other| are_apart(one, other)))
+    }
+
+    /// Whether a stack goes back to a version that reads a switch which is gone.
+    fn has_lost_switch(&self, reach: &Reach<'_>, stack: StackName) -> bool {
+        let versions = reach.pictures_of(stack).map(|picture| &self.scene.checker.versions[picture.version]);
+        let mut switches = versions.filter_map(|version| version.optional.as_ref()?.switch);
+        switches.any(|mark| self.scene.before.switch(mark).is_none())
     }
 
     /// Whether the name of a queue comes from a value that the rollback does not restore.
@@ -78,4 +110,12 @@ impl PlannedStacks<'_> {
                 && !matches!(resource.name, Source::Nothing | Source::Word(_) | Source::Parameter)
         })
     }
+}
+
+/// Whether none of the stacks of the deploy to undo may have existed before.
+fn is_first_deploy(reach: &Reach<'_>) -> bool {
+    let is_new = |deploy: &&PastRun| {
+        reach.pictures().any(|picture| deploy.members.iter().all(|stack| !picture.contains_key(stack)))
+    };
+    reach.undone.iter().any(is_new)
 }

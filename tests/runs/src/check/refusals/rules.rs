@@ -43,7 +43,7 @@ impl PlannedStacks<'_> {
                 .is_some_and(|settings| settings.expires || known.settings.as_ref() != Some(settings));
         let is_as_deployed = checker.published(name) == Some(stack)
             && checker.is_plain(name)
-            && checker.deploys.has_revision(name)
+            && checker.past.has_revision(name)
             && !self.scene.before.stack(name).is_moving
             && !intent.removes(name)
             && intent.kept.is_empty();

@@ -8,14 +8,13 @@ use crate::aws::cloud::text;
 use crate::lifecycle::cloud::{Cloud, Key, Object, schema_of, unique_name};
 use crate::lifecycle::types::{GROUP, INVALID, ROLE};
 
+/// Whether the template or another stack explains an error.
 pub fn has_reason(cloud: &Cloud, played: &Played, error: &Value) -> bool {
     let error = error["details"]["errors"].get(0).unwrap_or(error);
     let id = error["details"]["logicalId"].as_str().unwrap_or_else(|| text(&error["where"], "logicalId"));
     let resource = &played.template["Resources"][id];
     let is_named = ["TableName", "Path"].iter().any(|name| resource["Properties"].get(name).is_some());
     match (text(error, "code"), text(&error["details"], "awsCode")) {
-        ("InternalError", _) => false,
-        _ if played.has_met_fault => true,
         ("StackHasActiveImportsError", _) => !played.imported.is_empty(),
         ("CustomNamedResourceReplacement", _) | (_, "NotUpdatable") => is_named,
         (_, "InvalidRequest") => resource.to_string().contains(INVALID),

@@ -4,6 +4,7 @@
 mod failures;
 pub mod offers;
 mod template;
+mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,7 @@ use super::types::{
     ALIAS, CUSTOM, FILTER, POLICY, ROLE, ROLE_POLICY, SUBSCRIPTION, TABLE, TOPIC_PART, TOPIC_POLICY,
 };
 use crate::app::StackName;
+use crate::aws::faults::{Incident, Mishap};
 use crate::check::{Invariant, Violation};
 
 /// A run with what its user gets to see.
@@ -32,9 +34,20 @@ pub struct Played {
     pub outputs: Map<String, Value>,
     pub outcome: String,
     pub error: Option<Value>,
-    /// Whether something has happened that may let it fail. The death of a function is no such thing.
-    pub has_met_fault: bool,
-    pub has_died: bool,
+    /// Whether it is to be undone if it fails.
+    pub is_undone: bool,
+    pub faults: Vec<Incident>,
+}
+
+impl Played {
+    /// Whether AWS has refused or failed a request by chance. A fault that goes away is no reason to fail.
+    fn has_met_fault(&self) -> bool {
+        self.faults.iter().any(Incident::is_lasting)
+    }
+
+    fn has_died(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.mishap, Mishap::Dies | Mishap::Killed))
+    }
 }
 
 type Checked = Result<(), String>;
@@ -59,14 +72,20 @@ pub fn check(cloud: &mut Cloud, played: &Played, was_torn: bool) -> Result<(), V
     if let Some(error) = played.error.as_ref()
         && played.outcome != "destroyed"
     {
-        ensure(failures::has_reason(cloud, played, error), || format!("the run fails: {error}"))
-            .map_err(of(Invariant::NoNeedlessRefusal))?;
+        let has_reason = played.has_met_fault() || failures::has_reason(cloud, played, error);
+        ensure(has_reason && error["code"] != "InternalError", || {
+            format!("the run fails: {error} {:?}", played.faults)
+        })
+        .map_err(of(Invariant::NoNeedlessRefusal))?;
     }
     match played.outcome.as_str() {
         "deployed" | "destroyed" => {
             as_template(cloud, played).map_err(of(Invariant::SuccessMeansTheTemplate))
         }
         "rolledBack" => as_before(cloud, played, was_torn).map_err(of(Invariant::RolledBackMeansAsBefore)),
+        "failed" if played.is_undone && !was_torn => {
+            undo::check(cloud, played).map_err(of(Invariant::FailedDeployIsUndone))
+        }
         "refused" => ensure(cloud.deleted.is_empty() && cloud.objects.keys().eq(cloud.before.keys()), || {
             "a run without a plan has changed something".to_owned()
         })
@@ -110,7 +129,7 @@ fn note_named(cloud: &mut Cloud, played: &Played) {
         });
         // An invocation that dies reports nothing. The result then names what the plan retains.
         let is_planned = |step: &Step| step.retains() && is_about(step, key);
-        object.is_named |= is_told || played.has_died && played.plan.steps().any(is_planned);
+        object.is_named |= is_told || played.has_died() && played.plan.steps().any(is_planned);
     }
 }
 
@@ -133,7 +152,7 @@ fn imports_stay(cloud: &Cloud, played: &Played) -> Checked {
     for (name, value) in &played.imported {
         let has_changed = played.outputs.get(name).is_some_and(|now| now != value);
         // One that is there after an undisturbed run which has not come to its end may only be waiting for its delete.
-        let may_be_retained = played.outcome == "deployed" || played.has_met_fault;
+        let may_be_retained = played.outcome == "deployed" || played.has_met_fault();
         let is_retained = may_be_retained
             && cloud.objects.iter().any(|(key, object)| {
                 *value == key.1 && cloud.before.get(key).is_some_and(|before| before.serial == object.serial)
@@ -154,7 +173,7 @@ fn upper_bound(cloud: &Cloud, played: &Played) -> Checked {
                     && played.template["Resources"][&step.logical_id]["UpdateReplacePolicy"] == "Retain"
             };
             let is_kept = played.steps.iter().any(keeps)
-                && !played.has_met_fault
+                && !played.has_met_fault()
                 && !SETTINGS.contains(&key.0.as_str());
             ensure(!is_kept, || format!("{key:?} was deleted against its policy"))?;
             continue;

@@ -1,4 +1,4 @@
-//! The last good template changes nothing after a night of upkeep, although it reads a secret that is drawn from the stack.
+//! The last good template deploys after any failure. It changes nothing after a night of upkeep, although it reads a secret that is drawn from the stack.
 
 use serde_json::{Map, Value, json};
 
@@ -6,6 +6,8 @@ use super::Player;
 use crate::app::StackName;
 use crate::aws::settings;
 use crate::check::{Invariant, Violation};
+use crate::lifecycle::Change;
+use crate::lifecycle::app::STACKS;
 use crate::lifecycle::types::PARAMETER;
 use crate::play::laws::{upkeep, violation};
 use crate::play::perform;
@@ -15,6 +17,30 @@ use crate::run::Run;
 type Picture = (usize, Map<String, Value>);
 
 impl Player<'_> {
+    /// Deploys the last good template after failed runs of its stack, at the latest with the things to take over. Returns whether
+    /// the history has ended so.
+    pub(super) async fn check_way_on(&mut self) -> Result<bool, Violation> {
+        let Some((stack, template)) = self.last_good.clone() else { return Ok(false) };
+        // The other stack may have taken a name, and a destroy may have retained one.
+        let has_failed = |(other, outcome): &(StackName, String)| *other == stack && outcome != "destroyed";
+        if self.later_runs.is_empty() || !self.later_runs.iter().all(has_failed) {
+            return Ok(false);
+        }
+
+        for adopts in [false, true] {
+            self.account.tell(|| "---- the way on".to_owned());
+            let change = Change { stack: usize::from(stack != STACKS[0]), adopts, ..Change::default() };
+            if self.run_and_check(&change, template.clone(), &[], Map::new()).await? == "deployed" {
+                return Ok(true);
+            }
+        }
+        Err(Violation::new(
+            Invariant::NoDeadEnd,
+            "the last good template fails",
+            &format!("{:?}", self.later_runs),
+        ))
+    }
+
     /// Returns how the history has ended.
     pub(super) async fn check_stays_unchanged(&mut self) -> Result<&'static str, Violation> {
         const NOT_CHECKED: &str = "no app for a night of upkeep";

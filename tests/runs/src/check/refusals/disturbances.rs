@@ -1,0 +1,24 @@
+//! Confirms that a fault or another run explains an error.
+
+use super::Scene;
+use crate::aws::faults::{MESSAGE, Target};
+use crate::run::{Failure, Run};
+
+impl Scene<'_> {
+    /// An error has to name its fault. A request for a resource that only has to be repeated is no reason to fail.
+    pub(super) fn is_caused_by_fault(&self, run: &Run, failure: &Failure) -> bool {
+        let said = format!("{} {}", failure.message, run.result);
+        let is_named = said.contains(MESSAGE) || said.contains("S3 denied access");
+
+        // The simulated S3 takes the place of the SDK, so its faults stand for those that have outlasted the retries of that.
+        is_named && self.faults.iter().any(|fault| fault.is_lasting() || fault.target != Target::Resource)
+    }
+
+    /// Whether another run may have caused an error. The checker cannot know which stacks the first has found.
+    pub(super) fn is_caused_by_other_run(&self, failure: &Failure) -> bool {
+        let is_from_aws =
+            ["ProvisioningFailed", "AccessDenied", "ServiceUnavailable", "Throttled", "Unexpected"]
+                .contains(&failure.code.as_str());
+        self.runs.len() > 1 && (!is_from_aws || self.changes.iter().any(|change| change.result.is_err()))
+    }
+}

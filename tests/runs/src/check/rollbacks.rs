@@ -1,0 +1,163 @@
+//! After a rollback, the picture is one that a complete deploy has left, apart from values that are looked up, and from what was
+//! deleted or retained since. No store of that picture is deleted.
+
+use std::collections::BTreeSet;
+
+use super::past::{Completion, PastRun, Picture, Purpose, Reach, StackPicture};
+use super::{Checked, Invariant, Scene, ensure};
+use crate::app::{Source, StackName};
+use crate::aws::cloud::{Operation, QUEUE, Resource};
+use crate::run::Run;
+use crate::synthesis::TAG;
+
+fn law(what: &str) -> (Invariant, &str) {
+    (Invariant::RollbackReturnsToCompleteDeploy, what)
+}
+
+impl Scene<'_> {
+    pub(super) fn check_rollback(&self) -> Checked {
+        let [run] = self.runs else { return Ok(()) };
+        if !run.intent.is_rollback() || !run.intent.changes_resources() {
+            return Ok(());
+        }
+
+        let reach = self.checker.past.reach(&run.intent);
+        let deleted = self.deleted_stores();
+        let imported = deleted.iter().find(|serial| self.checker.imported.contains(serial));
+        ensure(imported.is_none(), law("a rollback deletes an imported queue"), || format!("{imported:?}"))?;
+
+        let keeps_stores = |picture: &Picture| {
+            let mut resources = picture.values().flat_map(|stack| stack.resources.values());
+            resources.all(|resource| !deleted.contains(&resource.serial))
+        };
+        let is_harmless = deleted.is_empty() || reach.pictures().any(keeps_stores);
+        ensure(is_harmless, law("a rollback deletes a queue of the earlier deploy"), || {
+            format!("{deleted:?}")
+        })?;
+        if !run.has_succeeded()
+            || reach.undone.is_empty() && self.changes.iter().all(|change| change.actor.recovers)
+        {
+            return Ok(());
+        }
+
+        let mut differences = Vec::new();
+        for number in reach.targets.clone() {
+            let target = &self.checker.past.runs[number];
+            let stacks = self.stacks_to_compare(run, &reach, number);
+            if !is_target(run, &reach, target, &stacks) {
+                continue;
+            }
+
+            for picture in target.pictures.iter().filter(|picture| keeps_stores(picture)) {
+                let differs =
+                    |stack: &StackName| self.difference(run, *stack, picture.get(stack).map(AsRef::as_ref));
+                match stacks.iter().find_map(differs) {
+                    Some(difference) => differences.push(format!("since `{}`, {difference}", target.name)),
+                    None => return Ok(()),
+                }
+            }
+        }
+        ensure(false, law("no complete deploy has left the picture after a rollback"), || {
+            differences.join("; ")
+        })
+    }
+
+    /// Returns the serials of the queues that the run has deleted.
+    fn deleted_stores(&self) -> BTreeSet<u64> {
+        let deletes = self.changes.iter().filter(|change| {
+            change.operation == Operation::Delete && change.type_name == QUEUE && !change.actor.recovers
+        });
+        deletes.filter_map(|change| change.result.ok()).collect()
+    }
+
+    /// Returns the stacks of a rollback, and those of the deploy that it undoes, unless others have had them since the target.
+    fn stacks_to_compare(&self, run: &Run, reach: &Reach<'_>, target: usize) -> BTreeSet<StackName> {
+        let mut stacks = &run.intent.stacks | &run.intent.former;
+        let &[undone] = reach.undone.as_slice() else { return stacks };
+        let named = run.intent.named_stacks();
+        let later = &self.checker.past.runs[target + 1..];
+
+        let is_foreign = |other: &PastRun| match other.purpose {
+            Purpose::Deploy { .. } => other.app != undone.app || other.purpose != undone.purpose,
+            Purpose::Rollback { is_named } => is_named,
+            Purpose::Redeploy => false,
+            Purpose::Other => true,
+        };
+        for stack in undone.members.iter().filter(|stack| named.is_empty() || named.contains(stack)) {
+            if reach.is_certain
+                && !later.iter().any(|other| other.touched.contains(stack) && is_foreign(other))
+            {
+                stacks.insert(*stack);
+            }
+        }
+        stacks
+    }
+
+    /// Says how a stack differs from its earlier picture. Without one, it did not exist.
+    fn difference(&self, run: &Run, stack: StackName, earlier: Option<&StackPicture>) -> Option<String> {
+        let seen = self.after.stack(stack);
+        let version = earlier.map(|earlier| earlier.version);
+        if seen.version != version {
+            return Some(format!("{stack} has the version {:?} instead of {version:?}", seen.version));
+        }
+
+        let earlier = earlier?;
+        if earlier.parameter.as_ref().is_some_and(|word| *word != seen.parameter) {
+            return Some(format!(
+                "{stack} has the parameter {} instead of {:?}",
+                seen.parameter, earlier.parameter
+            ));
+        }
+
+        for (slot, declared) in &self.checker.versions[earlier.version].resources {
+            let path = declared.path(*slot);
+            let Some(was) = earlier.resources.get(&path) else { continue };
+            let is = seen.ids.get(&path).and_then(|id| self.after.resources.get(id));
+
+            let is_literal = matches!(declared.value, Source::Nothing | Source::Word(_) | Source::Parameter);
+            let is_equal = is.is_some_and(|is| {
+                (is.mark(), is.tags().get(TAG)) == (was.mark(), was.tags().get(TAG))
+                    && (!is_literal || is.value() == was.value())
+            });
+            // An import leaves a resource as it is, and a rollback does not take back that a stack has forgotten one.
+            let is_exempt = self.checker.adopted.contains(&was.serial)
+                || self.checker.known(stack).forgotten.contains_key(&path) && is.is_none();
+            if !is_equal && !is_exempt {
+                return Some(format!("{stack}.{path} is {is:?} instead of {was:?}"));
+            }
+
+            let is_twin = is.is_some_and(|is| is.serial != was.serial);
+            if is_twin && run.intent.stacks.contains(&stack) && self.can_return(run, was) {
+                return Some(format!(
+                    "{stack}.{path} is another queue than {}, which still exists",
+                    was.serial
+                ));
+            }
+        }
+        None
+    }
+
+    /// Whether a resource is a queue that still exists, unless another stack has left it in AWS and taken its history along.
+    fn can_return(&self, run: &Run, was: &Resource) -> bool {
+        let Some((id, _)) = self.before.resources.iter().find(|(_, resource)| resource.serial == was.serial)
+        else {
+            return false;
+        };
+
+        let members = &run.intent.stacks | &run.intent.former;
+        let was_of_others =
+            self.checker.former_owners.get(&was.serial).is_some_and(|owners| !owners.is_subset(&members));
+        was.type_name == QUEUE && !(was_of_others && self.checker.is_of_nobody(id))
+    }
+}
+
+/// Whether a rollback may land on what a run has left. Whoever names a run gets what was there before it, complete or not.
+fn is_target(rollback: &Run, reach: &Reach<'_>, run: &PastRun, stacks: &BTreeSet<StackName>) -> bool {
+    let has_stack = |stacks: &BTreeSet<StackName>| !run.members.is_disjoint(stacks);
+    let is_related = has_stack(stacks) || reach.undone.iter().any(|undone| has_stack(&undone.members));
+
+    let is_complete = run.completion != Completion::Incomplete;
+
+    rollback.intent.input["rollbackTo"] != "previous"
+        || is_related && is_complete && run.purpose != Purpose::Redeploy
+}

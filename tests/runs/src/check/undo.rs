@@ -1,0 +1,95 @@
+//! After a failed deploy, the picture of a stack is the one before, apart from new resources that are retained or cannot be deleted,
+//! and from what AWS cannot undo. A delete that fails never keeps an old resource from its old properties.
+
+use std::collections::BTreeMap;
+
+use super::{Checked, Invariant, Scene, ensure};
+use crate::app::{STACKS, StackName};
+use crate::aws::cloud::{Change, Operation, Resource};
+use crate::aws::faults::Target;
+use crate::run::{Command, Run};
+
+/// A request that AWS has refused or failed.
+struct Setback<'a> {
+    /// This text contains the physical id of the resource, if it has one.
+    request: &'a str,
+    is_delete: bool,
+}
+
+impl Scene<'_> {
+    pub(super) fn check_undo(&self) -> Checked {
+        for stack in STACKS {
+            let &[run] = self.runs_of(stack).as_slice() else { continue };
+            let intent = &run.intent;
+            let is_deploy = matches!(intent.command, Command::Deploy | Command::Redeploy);
+            // Without its storage, cdkd can make no call. A stopped run is left as it is.
+            let is_denied =
+                self.faults.iter().any(|fault| fault.is_lasting() && fault.target != Target::Resource);
+
+            let has_failed = is_deploy && intent.options.rollback && run.failure.is_some() && !is_denied;
+
+            if has_failed && !has_published(run, stack) || claims_undo(run, stack) {
+                self.check_stack_is_undone(run, stack)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_stack_is_undone(&self, run: &Run, stack: StackName) -> Checked {
+        let law = |what| (Invariant::FailedDeployIsUndone, what);
+        let setbacks = self.setbacks();
+        // One setback is the cause of the failure. Only another one can have hit the undo.
+        let is_disturbed = setbacks.len() + usize::from(run.intent.has_alarm) > 1 && !claims_undo(run, stack);
+
+        for (id, first) in self.first_calls(stack) {
+            let is = self.after.resources.get(id);
+            let detail = || format!("{stack}: {id} was {:?}, and is {is:?}", first.found);
+            let Some(was) = &first.found else {
+                let may_stay = is.is_none_or(|new| self.checker.may_stay.contains(&new.serial));
+                ensure(may_stay || is_disturbed, law("a new resource stays"), detail)?;
+                continue;
+            };
+
+            let cannot_be_restored = is_disturbed
+                && setbacks.iter().any(|setback| !setback.is_delete && setback.request.contains(id));
+            let is_as_before = is.is_some_and(|is| looks_like(is, was));
+            ensure(is_as_before || cannot_be_restored, law("an old resource is not as before"), detail)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the first call of a stack for each resource that it has changed. Those that finish an earlier run do not count.
+    fn first_calls(&self, stack: StackName) -> BTreeMap<&str, &Change> {
+        let own = |change: &&Change| change.actor.stack.starts_with(stack) && !change.actor.recovers;
+
+        let mut first = BTreeMap::new();
+        for change in self.changes.iter().filter(own).filter(|change| change.result.is_ok()) {
+            first.entry(change.id.as_str()).or_insert(change);
+        }
+        first
+    }
+
+    fn setbacks(&self) -> Vec<Setback<'_>> {
+        let mut setbacks = Vec::new();
+        for change in self.changes.iter().filter(|change| change.result.is_err()) {
+            setbacks.push(Setback { request: &change.id, is_delete: change.operation == Operation::Delete });
+        }
+        for fault in self.faults.iter().filter(|fault| fault.is_lasting()) {
+            setbacks.push(Setback { request: &fault.request, is_delete: fault.is_delete() });
+        }
+        setbacks
+    }
+}
+
+fn has_published(run: &Run, stack: StackName) -> bool {
+    ["deployed", "unchanged", "deletesPending", "destroyed"].contains(&run.outcome(stack))
+}
+
+/// Whether a run says that a stack is as before. Then no setback is an excuse.
+fn claims_undo(run: &Run, stack: StackName) -> bool {
+    ["rolledBack", "notStarted"].contains(&run.outcome(stack))
+}
+
+fn looks_like(is: &Resource, was: &Resource) -> bool {
+    is.serial == was.serial && is.comparable_properties() == was.comparable_properties()
+}

@@ -1,0 +1,161 @@
+//! There is always a way on: after any failure, the old app or the corrected one deploys, at the latest after the command in the hint.
+
+use std::collections::BTreeMap;
+
+use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
+
+use super::Player;
+use crate::app::{Edit, Role, STACKS, Setting, Stack, StackName, app_of};
+use crate::check::{Invariant, Reason, Violation};
+use crate::history::Deploy;
+use crate::run::{Failure, Run};
+
+/// An app that was live.
+pub struct LiveApp {
+    pub app: usize,
+    /// Its stacks, together with those of the other app.
+    stacks: BTreeMap<StackName, Stack>,
+}
+
+impl Player<'_> {
+    /// Returns an app as it is deployed, unless anything in the account is unfinished or out of date.
+    pub(super) fn live_app(&self, app: usize) -> Option<LiveApp> {
+        if !self.checker.is_at_rest() {
+            return None;
+        }
+
+        let published =
+            STACKS.into_iter().filter_map(|name| Some((name, self.checker.published(name)?.clone())));
+        let stacks: BTreeMap<StackName, Stack> = published.collect();
+
+        let mut own = stacks.iter().filter(|(name, _)| app_of(**name) == app);
+        own.all(|(name, stack)| self.can_be_repeated(*name, stack)).then_some(LiveApp { app, stacks })
+    }
+
+    /// Whether a live stack could be deployed once more. It cannot if what it looks up is gone, or if it declines the proxy stack that
+    /// its adoption has left for others.
+    fn can_be_repeated(&self, name: StackName, stack: &Stack) -> bool {
+        let view = &self.checker.view;
+        let switch = stack.optional.as_ref().and_then(|optional| optional.switch);
+
+        stack.reads().iter().all(|(producer, number)| view.output(*producer, *number).is_some())
+            && switch.is_none_or(|mark| view.switch(mark).is_some())
+            && (stack.proxy_exports != Some(false) || view.proxied(name).is_empty())
+    }
+
+    /// Deploys the corrected app or the old one after a failure, with no other options than those that the hints name.
+    pub(super) async fn check_way_on(&mut self) -> Result<(), Violation> {
+        let Some(LiveApp { app, stacks }) = self.failed_app.take() else { return Ok(()) };
+        if self.checker.rule.is_some() {
+            return Ok(());
+        }
+        let wanted = self.apps.clone();
+
+        let mut old = wanted.clone();
+        old.stacks = stacks;
+        let mut candidates = [wanted.clone(), old];
+        // Either may be the first that the team tries.
+        candidates.rotate_left(fastrand::usize(..2));
+
+        let mut failures = Vec::new();
+        for candidate in candidates {
+            self.apps = candidate;
+            self.correct_app();
+            match self.follow_hints(app).await? {
+                Some(failure) => failures.push(failure),
+                None => break,
+            }
+        }
+
+        self.apps = wanted;
+        if failures.len() < 2 {
+            *self.coverage.ends.entry("a way on after a failure".to_owned()).or_default() += 1;
+            return Ok(());
+        }
+        let codes = format!("{} and {}", failures[0].code, failures[1].code);
+        let what = format!("the old app and the corrected one fail with {codes}");
+        Err(Violation::new(Invariant::NoDeadEnd, &what, &format!("{failures:?}")))
+    }
+
+    /// Takes out of the app what AWS refuses.
+    fn correct_app(&mut self) {
+        for stack in self.apps.stacks.values_mut() {
+            stack.is_broken = false;
+            stack.role = stack.role.map(|_| Role::Team);
+        }
+    }
+
+    /// Deploys an app, and again with what the hint of each error names. Returns the error whose hint does not help.
+    async fn follow_hints(&mut self, app: usize) -> Result<Option<Failure>, Violation> {
+        let is_named =
+            STACKS.iter().any(|name| app_of(*name) == app && self.checker.view.stack(*name).app.is_some());
+        let mut deploy = Deploy { app, is_named, ..Deploy::default() };
+
+        loop {
+            self.account.tell(|| "---- the way on".to_owned());
+            let Some(intent) = self.deploy(&deploy) else { return Ok(None) };
+            let (Run { failure: Some(failure), .. }, _) = Box::pin(self.run(intent, None, &[])).await? else {
+                return Ok(None);
+            };
+
+            let next = with_hint(&deploy, &failure.hint);
+            if next == deploy {
+                return Ok(Some(failure));
+            }
+            deploy = next;
+        }
+    }
+
+    /// At the end of a history, an app may be refused for a lasting reason, but not for what earlier runs have left unfinished.
+    pub(super) async fn deploy_last_or_the_one_before(&mut self, app: usize) -> Result<(), Violation> {
+        let options = Options {
+            on_export_change: OnExportChange::Follow,
+            on_export_removal: OnExportRemoval::Retire,
+            ..Options::default()
+        };
+        let deploy = Deploy { app, options, adopts_resources: true, ..Deploy::default() };
+        let last = self.apps.clone();
+        let mut failures = Vec::new();
+        for (edits, moves_equal) in [(vec![], true), (vec![Edit::Revert(app)], false)] {
+            self.apps = last.clone();
+            self.apps.edit(&edits);
+            let repairs = STACKS.map(|name| {
+                [Edit::Set(name, Setting::Broken(false)), Edit::Set(name, Setting::Protected(false))]
+            });
+            self.apps.edit(repairs.as_flattened());
+            let Some(intent) = self.deploy(&Deploy { moves_equal, moves_listed: true, ..deploy.clone() })
+            else {
+                return Ok(());
+            };
+            match self.run(intent, None, &[]).await? {
+                (Run { failure: Some(failure), .. }, Some(Reason::Unfinished)) => failures.push(failure),
+                (run, _) if run.has_succeeded() && self.account.reads_settings.get() => {
+                    return Box::pin(self.check_stays_unchanged(&deploy, &run)).await;
+                }
+                _ => return Ok(()),
+            }
+        }
+        Err(Violation::new(
+            Invariant::NoDeadEnd,
+            "neither the last app nor the one before can be deployed",
+            &format!("{failures:?}"),
+        ))
+    }
+}
+
+/// Returns a deploy with the options that a hint names.
+fn with_hint(deploy: &Deploy, hint: &str) -> Deploy {
+    let names = |words: [&str; 2]| words.iter().any(|word| hint.contains(word));
+
+    let mut next = deploy.clone();
+    if names(["--update-consumers", "onExportChange"]) {
+        next.options.on_export_change = OnExportChange::Follow;
+    }
+    if names(["--retire-exports", "onExportRemoval"]) {
+        next.options.on_export_removal = OnExportRemoval::Retire;
+    }
+    next.moves_equal |= names(["--moves", "moveResources"]);
+    next.adopts_resources |= names(["--adopt", "`adopt`"]);
+    next.prunes |= names(["--prune", "`prune`"]);
+    next
+}
