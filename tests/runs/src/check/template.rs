@@ -213,6 +213,7 @@ impl Scene<'_> {
                 self.checker.owners.get(&resource.serial).is_some_and(|owners| owners.len() > 1);
             self.checker.owns(name, resource.serial)
                 && !bound.contains(id)
+                && !(seen.lists(id) && run.warns_of_pending_delete())
                 && !self.checker.may_stay.contains(&resource.serial)
                 && !(has_other_owner && (is_elsewhere || self.has_faults()))
         };
