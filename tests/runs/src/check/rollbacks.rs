@@ -156,7 +156,10 @@ fn is_target(rollback: &Run, reach: &Reach<'_>, run: &PastRun, stacks: &BTreeSet
     let has_stack = |stacks: &BTreeSet<StackName>| !run.members.is_disjoint(stacks);
     let is_related = has_stack(stacks) || reach.undone.iter().any(|undone| has_stack(&undone.members));
 
-    let is_complete = run.completion != Completion::Incomplete;
+    // An app never undoes the run of another one, which may have stacks that the first knows nothing of.
+    let is_of_other_app =
+        |undone: &&PastRun| run.app.is_some() && undone.app.is_some() && run.app != undone.app;
+    let is_complete = run.completion != Completion::Incomplete || reach.undone.iter().any(is_of_other_app);
 
     rollback.intent.input["rollbackTo"] != "previous"
         || is_related && is_complete && run.purpose != Purpose::Redeploy
