@@ -33,6 +33,8 @@ pub struct Object {
     pub serial: u64,
     /// The stack that has made or adopted it.
     pub owner: Option<StackName>,
+    /// The stack that has left it in AWS.
+    pub former_owner: Option<StackName>,
     /// The template for which it was made.
     pub origin: Rc<Value>,
     pub properties: Value,
@@ -50,6 +52,8 @@ pub struct Cloud {
     templates: BTreeMap<StackName, Rc<Value>>,
     /// The template of a run that has not come to its own requests yet.
     next_template: Option<Value>,
+    /// The executions that have ended. A request of a function that has died may still be on its way.
+    pub ended: BTreeSet<String>,
     /// The things when the last run came to its own requests, after those of earlier runs were finished.
     pub before: Objects,
     /// The things of nobody that become those of a stack if it changes or uses them.
@@ -158,6 +162,7 @@ impl Cloud {
         self.caller = actor.stack.parse().ok();
         if let Some(stack) = self.caller
             && !actor.recovers
+            && actor.execution.as_ref().is_none_or(|execution| !self.ended.contains(execution))
         {
             self.begin_run(stack);
         }
@@ -186,8 +191,14 @@ impl Cloud {
             };
             let owner = self.caller;
             let origin = owner.and_then(|stack| self.templates.get(&stack)).cloned().unwrap_or_default();
-            let object =
-                Object { serial: self.serial, owner, origin, properties: json!({}), is_named: false };
+            let object = Object {
+                serial: self.serial,
+                owner,
+                former_owner: None,
+                origin,
+                properties: json!({}),
+                is_named: false,
+            };
             self.objects.insert(key(type_name, &identifier), object);
             key(type_name, &identifier)
         });

@@ -204,6 +204,7 @@ impl Player<'_> {
 
         let mut cloud = self.account.things.cloud.borrow_mut();
         cloud.begin_run(stack);
+        cloud.ended.insert(run.execution.clone());
         run
     }
 

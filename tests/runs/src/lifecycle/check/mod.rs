@@ -249,7 +249,7 @@ fn as_template(cloud: &mut Cloud, played: &Played) -> Checked {
             object.is_named = false;
         } else {
             ensure(object.is_named, || format!("{key:?} is left, and no result has named it"))?;
-            object.owner = None;
+            object.former_owner = object.owner.take();
         }
     }
     cloud.offered.retain(|(stack, _)| *stack != played.stack);

@@ -9,7 +9,7 @@ use super::Played;
 use super::template::{is_as, resources, wanted};
 use crate::app::StackName;
 use crate::aws::cloud::text;
-use crate::lifecycle::cloud::{Cloud, Key, Object, key};
+use crate::lifecycle::cloud::{Cloud, Key, Object, key, parent};
 use crate::lifecycle::types::{ALIAS, ROLE_POLICY, TABLE};
 
 /// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
@@ -39,6 +39,7 @@ pub fn make(
     has_faults: bool,
 ) {
     let mut offered: Vec<Key> = adopted.values().cloned().collect();
+    offered.extend(retained_by(cloud, stack, template));
     if has_faults {
         for (id, resource) in resources(template) {
             for (type_name, properties) in wanted(id, resource, &|_| Value::Null) {
@@ -52,6 +53,24 @@ pub fn make(
         }
     }
     cloud.offered.extend(offered.into_iter().map(|key| (stack, key)));
+}
+
+/// Returns the things that a stack has left in AWS, and whose names its template gives to retained resources again. Their parts come
+/// back with them.
+fn retained_by(cloud: &Cloud, stack: StackName, template: &Value) -> Vec<Key> {
+    let mut wanted_again = Vec::new();
+    for (_, resource) in resources(template).filter(|(_, resource)| resource["DeletionPolicy"] == "Retain") {
+        wanted_again.extend(cloud.namesake(text(resource, "Type"), &resource["Properties"]));
+    }
+
+    let mut retained = Vec::new();
+    for (key, object) in cloud.objects.iter().filter(|(_, object)| object.former_owner == Some(stack)) {
+        let is_part = parent(&key.0, &object.properties).is_some_and(|parent| wanted_again.contains(&parent));
+        if is_part || wanted_again.contains(key) {
+            retained.push(key.clone());
+        }
+    }
+    retained
 }
 
 /// Gives the stack what its plan adopts. That stays in AWS if the run does not get that far.
