@@ -9,7 +9,7 @@ use std::process::Command;
 use cdkd_test_support::laws::{self, DeployedApp};
 use cdkd_test_support::picture::{Ignored, Picture, text};
 use cdkd_test_support::settings_secret::Settings;
-use cdkd_test_support::{ACCOUNT, Api, Json, LocalAws, Options, REGION};
+use cdkd_test_support::{ACCOUNT, Api, Json, LocalAws, Options, REGION, failures};
 use serde_json::{Value, json};
 
 use crate::history::Commit;
@@ -70,6 +70,7 @@ impl Account {
         fs::set_permissions(cdk, fs::Permissions::from_mode(0o755)).map_err(|error| error.to_string())?;
         account.run(&["bootstrap", REGION])?;
         alarm::create(account.api())?;
+        failures::refuse_failing_ends(&account.aws)?;
         // `cdk bootstrap` writes it, and CloudFormation reads it for each template of CDK.
         let version = json!({ "Name": "/cdk-bootstrap/hnb659fds/version", "Type": "String", "Value": "30" });
         account.api().json(Json::Ssm, "PutParameter", &version)?;
@@ -96,7 +97,7 @@ impl Account {
         self.aws.api()
     }
 
-    fn folder(&self) -> PathBuf {
+    pub fn folder(&self) -> PathBuf {
         self.aws.folder().join("app")
     }
 

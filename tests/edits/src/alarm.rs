@@ -1,16 +1,12 @@
-//! Lets an alarm undo the deploy of a commit, and checks that the services then have what they had before.
+//! Lets an alarm undo the deploy of a commit.
 
-use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
-use cdkd_test_support::picture::text;
 use cdkd_test_support::{ACCOUNT, Api, Json, Query, REGION};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::Result;
-use crate::account::{Account, MAPPING, Snapshot};
-use crate::checks::equal::differences_of;
+use crate::account::{Account, MAPPING};
 use crate::history::Commit;
 
 const NAME: &str = "bad-release";
@@ -69,35 +65,4 @@ pub fn deploy_and_undo(account: &Account, commit: &Commit, more: &[String]) -> R
         Err(output) if output.contains("the rollback has succeeded") => Ok(()),
         Err(output) | Ok(output) => Err(format!("the alarm has not undone the deploy:\n{output}")),
     }
-}
-
-/// Checks that every resource is as it was, and that a new one has a type which the commit retains.
-pub fn check(before: &Snapshot, after: &Snapshot, commit: &Commit) -> Result<()> {
-    let mut faults = differences_of(before, after, &[]);
-    let before = &before.picture.resources;
-    let after = &after.picture.resources;
-    let retained = retained_types(&commit.assembly);
-    let left = after.keys().filter(|id| !before.contains_key(id) && !retained.contains(&id.r#type));
-    faults.extend(left.map(|id| format!("{id} is left")));
-    if faults.is_empty() { Ok(()) } else { Err(format!("after an alarm:\n{}", faults.join("\n"))) }
-}
-
-/// Returns the types of the resources that the templates below a folder retain.
-fn retained_types(folder: &Path) -> BTreeSet<String> {
-    let mut types = BTreeSet::new();
-    for path in folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()) {
-        if path.is_dir() {
-            types.extend(retained_types(&path));
-        } else if path.to_string_lossy().ends_with(".template.json") {
-            let template: Value =
-                serde_json::from_slice(&std::fs::read(path).unwrap_or_default()).unwrap_or_default();
-            let resources =
-                template["Resources"].as_object().into_iter().flat_map(|resources| resources.values());
-            let retained = resources.filter(|resource| resource["DeletionPolicy"] == "Retain");
-            types.extend(retained.map(|resource| text(&resource["Type"]).to_owned()));
-            // SAM retains the versions that it adds.
-            types.extend(template.get("Transform").map(|_| "AWS::Lambda::Version".to_owned()));
-        }
-    }
-    types
 }

@@ -4,6 +4,7 @@
 mod account;
 mod alarm;
 mod checks;
+mod failure;
 mod history;
 mod names;
 mod reference;

@@ -8,7 +8,8 @@ use crate::account::{APP_NAME, Account, Snapshot};
 use crate::checks::data::{self, Markers};
 use crate::checks::equal::Description;
 use crate::checks::plan::Plan;
-use crate::checks::{equal, live, plan};
+use crate::checks::{equal, live, plan, restored};
+use crate::failure::FailingStacks;
 use crate::history::Commit;
 use crate::refusals::{Remedy, remedy};
 use crate::terminal::Terminal;
@@ -22,7 +23,7 @@ pub struct Team {
     /// What the account had after the last command.
     deployed: Snapshot,
     markers: Markers,
-    /// The replacements that the rollback after an alarm has retained. The next deploy takes them into use or lets go of them.
+    /// The resources that an undo or a rollback has retained. The next deploy takes them into use or lets go of them.
     leftovers: BTreeSet<Id>,
     /// What the commands for the current commit have printed.
     output: String,
@@ -76,6 +77,10 @@ impl Team {
         if let Some(earlier) = earlier.filter(|earlier| has_alarm && !goes_back(earlier, commit)) {
             faults.extend(self.deploy_and_undo(earlier, commit, &arguments)?);
         }
+        let can_fail = way == Way::Failure && commit.alone.is_empty();
+        if let Some(earlier) = earlier.filter(|earlier| can_fail && !goes_back(earlier, commit)) {
+            faults.extend(self.fail_and_roll_back(earlier, commit, &arguments)?);
+        }
         if let Some(earlier) = earlier.filter(|earlier| way == Way::Adoption && !goes_back(earlier, commit)) {
             faults.extend(self.release_and_adopt(earlier)?);
             if !commit.alone.is_empty() && commit.hint.is_none() {
@@ -89,7 +94,7 @@ impl Team {
                 ])?;
             }
         }
-        let way = if matches!(way, Way::Alarm | Way::Adoption) { Way::Terminal } else { way };
+        let way = if matches!(way, Way::Alarm | Way::Failure | Way::Adoption) { Way::Terminal } else { way };
         faults.extend(self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?);
         if commit.hint.is_some() {
             faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);
@@ -113,12 +118,45 @@ impl Team {
         self.deployer = Deployer::default();
         alarm::deploy_and_undo(&self.account, commit, arguments)?;
         let mut after = self.account.snapshot()?;
-        let mut faults = Vec::from_iter(alarm::check(&self.deployed, &after, commit).err());
+        let mut faults = Vec::from_iter(restored::check_undo(&self.deployed, &after, commit).err());
         faults.extend(live::check(self.account.api(), &after.names, Some(commit), earlier).err());
         let is_leftover = |id: &Id, _: &mut _| {
             !self.deployed.picture.resources.contains_key(id) && after.names.address(id).is_none()
         };
         self.leftovers = after.picture.resources.extract_if(.., is_leftover).map(|(id, _)| id).collect();
+        self.deployed = after;
+        Ok(faults)
+    }
+
+    /// Lets a commit fail in all stacks that it changes, and then twice in the last ones, so that the others are deployed. Rolls all of
+    /// that back, and returns what is not as before.
+    fn fail_and_roll_back(
+        &mut self,
+        earlier: &Commit,
+        commit: &Commit,
+        arguments: &[String],
+    ) -> Result<Vec<String>> {
+        self.deployer = Deployer::default();
+        let api = self.account.api();
+        let mut faults = Vec::new();
+
+        let changed = FailingStacks::changed(earlier, commit)?;
+        if !changed.is_empty() {
+            changed.deploy(&self.account, commit, arguments)?;
+            faults.extend(restored::check_undo(&self.deployed, &self.account.snapshot()?, commit).err());
+            faults.extend(live::check(api, &self.deployed.names, Some(commit), earlier).err());
+        }
+
+        for _ in 0..2 {
+            FailingStacks::last(commit)?.deploy(&self.account, commit, arguments)?;
+        }
+        let half_deployed = self.account.snapshot()?;
+        self.account.run(&["rollback", "--yes"])?;
+
+        let mut after = self.account.snapshot()?;
+        self.markers.check_rollback(api, &half_deployed.picture, &after.names)?;
+        faults.extend(live::check(api, &after.names, Some(commit), earlier).err());
+        self.leftovers = restored::check_rollback(&self.account, &self.deployed, &mut after, commit)?;
         self.deployed = after;
         Ok(faults)
     }

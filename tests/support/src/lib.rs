@@ -26,6 +26,7 @@ pub mod cdk;
 mod emulator;
 mod error;
 mod executions;
+pub mod failures;
 pub mod init_app;
 mod install;
 mod inventory;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_test_support::picture::{Id, MARKER, text};
+use cdkd_test_support::picture::{Id, MARKER, Picture, text};
 use cdkd_test_support::{Api, Json};
 use serde_json::json;
 
@@ -85,6 +85,21 @@ impl Markers {
         }
         self.0 = stores;
         super::none("data is not where it was", &faults)
+    }
+
+    /// Checks that each store is at its address again after a rollback, unless it was gone before. Marks those that are new.
+    pub fn check_rollback(&mut self, api: &Api, before: &Picture, names: &Names) -> Result<()> {
+        let mut faults = Vec::new();
+        for (marker, (address, id)) in &mut self.0 {
+            let now = names.at(address)?;
+            if !before.resources.contains_key(id) {
+                id.clone_from(now);
+                write(api, id, marker)?;
+            } else if now != id || read(api, id).ok().flatten().as_ref() != Some(marker) {
+                faults.push(format!("the {marker} is not {id} with its data any more"));
+            }
+        }
+        super::none("a rollback has lost data", &faults)
     }
 }
 

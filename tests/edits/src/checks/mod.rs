@@ -4,6 +4,7 @@ pub mod data;
 pub mod equal;
 pub mod live;
 pub mod plan;
+pub mod restored;
 
 use crate::Result;
 
