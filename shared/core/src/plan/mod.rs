@@ -34,6 +34,7 @@ mod removed;
 mod replacement;
 pub mod restoration;
 pub mod retained;
+pub(crate) mod revert;
 pub(crate) mod rights;
 mod rotation;
 pub mod show;

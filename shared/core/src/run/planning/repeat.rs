@@ -5,7 +5,7 @@ use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::leftovers::{SparedLeftovers, stuck};
-use crate::plan::retained::UNKNOWN;
+use crate::plan::revert::change_beyond_drift;
 use crate::plan::{Operation, Plan, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
@@ -57,7 +57,7 @@ impl UnplannedStack {
             && self.record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
     }
 
-    /// Refuses a revert that would change a resource which has not drifted, and which uses none that has.
+    /// Refuses a revert that would change more than what has drifted, and what follows from that.
     ///
     /// # Errors
     /// Returns `RevisionMismatch`.
@@ -66,21 +66,12 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let is_unexplained = |step: &&Step| {
-            let has_drifted = step.before.as_ref().is_some_and(|state| {
-                state.stack().is_some()
-                    || step.operation == Operation::Update && (state.may_deviate() || state.is_doubtful())
-            });
-            // A producer in the same run may get a resource anew.
-            let follows = !step.needs.is_empty() || step.desired.to_string().contains(UNKNOWN);
-            matches!(step.operation, Operation::Update | Operation::Replace) && !has_drifted && !follows
-        };
-        let Some(step) = plan.applies.iter().find(is_unexplained) else { return Ok(()) };
+        let found = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
+        let Some((step, change)) = found else { return Ok(()) };
 
         let message = format!(
-            "the drift of {} cannot be reverted alone, because that would also change {} of `{}`",
+            "the drift of {} cannot be reverted alone, because that would also change {change} of `{}`",
             self.key(),
-            step.why.join(", "),
             step.id
         );
         Err(Error::new(Code::RevisionMismatch, message)
