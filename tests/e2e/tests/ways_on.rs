@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::command::run;
 use crate::lifecycle::resources::resource;
-use crate::lifecycle::runs::{document, plan};
+use crate::lifecycle::runs::{document, plan, roll_back};
 use crate::restored::{has_marker, mark, retained};
 
 fn stack(name: &str, mut resources: Value) -> Stack {
@@ -130,4 +130,58 @@ fn a_prune_deletes_what_a_mapping_does_not_move() {
     let input = json!({ "appName": "parts", "prune": true, "moveResources": { "environments": [moves] } });
     world.deploy_with(stack("PartNew", json!({ "Jobs": queue })), input).output();
     assert!(has_marker(&world, "PartNew", "Jobs", &jobs) && !world.queue_lives(&rest));
+}
+
+#[test]
+fn an_undo_gives_a_resource_that_was_taken_back_its_retained_properties() {
+    let world = world();
+    let feature = |seconds: u32| {
+        let properties = json!({ "QueueName": "taken-back-in-vain", "MessageRetentionPeriod": seconds });
+        json!({ "P": setting(&json!("deployed")), "Jobs": retained(resource(QUEUE, &properties)) })
+    };
+    world.deploy(Stack::with("InVain", &feature(1_209_600)));
+    let request = json!({ "QueueUrl": world.physical_id("InVain", "Jobs"), "AttributeNames": ["All"] });
+    world.deploy(stack("InVain", json!({})));
+
+    roll_back(&world, "InVain", feature(60));
+    let found = world.aws.api().json(Json::Sqs, "GetQueueAttributes", &request).unwrap();
+    assert_eq!(found["Attributes"]["MessageRetentionPeriod"], "1209600");
+}
+
+#[test]
+fn a_revert_deploys_no_new_value_of_an_ssm_parameter() {
+    let world = world();
+    let api = world.aws.api();
+    let put = |value: &str| {
+        let request = json!({ "Name": "revert-delay", "Type": "String", "Value": value, "Overwrite": true });
+        api.json(Json::Ssm, "PutParameter", &request).unwrap();
+    };
+
+    // The value goes to the queue that has drifted, or to one that depends on it.
+    for (name, user) in [("RevertSame", "Drifted"), ("RevertUser", "Later")] {
+        let mut resources = json!({
+            "Drifted": resource(QUEUE, &json!({ "VisibilityTimeout": 40 })),
+            "Later": { "Type": QUEUE, "DependsOn": "Drifted", "Properties": {} },
+        });
+        resources[user]["Properties"]["DelaySeconds"] = json!({ "Ref": "Delay" });
+        let parameters =
+            json!({ "Delay": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": "revert-delay" } });
+        put("1");
+        world.deploy(Stack::new(name, &json!({ "Parameters": parameters, "Resources": resources })));
+
+        put("2");
+        let change = json!({ "QueueUrl": world.physical_id(name, "Drifted"), "Attributes": { "VisibilityTimeout": "99" } });
+        api.json(Json::Sqs, "SetQueueAttributes", &change).unwrap();
+        let said = api.cdkdctl().unwrap().args(["drift", name, "--revert", "--yes"]).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&said.stderr).contains(&format!("change DelaySeconds of `{user}`")),
+            "{said:?}"
+        );
+
+        let request = json!({ "QueueUrl": world.physical_id(name, user), "AttributeNames": ["All"] });
+        assert_eq!(
+            api.json(Json::Sqs, "GetQueueAttributes", &request).unwrap()["Attributes"]["DelaySeconds"],
+            "1"
+        );
+    }
 }

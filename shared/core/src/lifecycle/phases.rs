@@ -185,7 +185,7 @@ impl Engine<'_> {
         self.note_rollback(options, &error).await?;
 
         let plan = self.with_respelled_values(plan);
-        match Box::pin(Rollback::new(self, &plan, scope).run(goes_on)).await {
+        match Box::pin(Rollback::new(self, &plan, options.restoration, scope).run(goes_on)).await {
             Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
             Err(second) if is_raised(&second) => Err(second),
             // The rest of the rollback tries again what has failed, and reports it.

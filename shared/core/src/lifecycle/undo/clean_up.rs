@@ -157,6 +157,7 @@ impl Rollback<'_> {
             return self.undo_revival(id, earlier, own.leaves()).await;
         }
         if has_returned(self.plan, id, state) {
+            finish!(self.restore_retained(id).await?);
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
         if self.engine.is_filled(id) {

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use super::engine::{Engine, RecordedResource, all_recorded, finish};
 use super::steps::StepEnd;
 use crate::error::{Error, Result};
+use crate::plan::restoration::Restoration;
 use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
 use crate::run::steps::apply::{OtherSteps, is_raised};
@@ -33,6 +34,8 @@ pub enum UndoScope {
 pub(super) struct Rollback<'r> {
     engine: &'r Engine<'r>,
     plan: &'r Plan,
+    /// What the run was to go back to, if it is a rollback itself.
+    restoration: Option<&'r Restoration>,
     scope: UndoScope,
     /// The calls of the rollback that an earlier invocation has begun, and that have failed since. They are not repeated.
     failed_calls: RefCell<BTreeMap<String, Error>>,
@@ -57,8 +60,20 @@ fn collect(end: Result<End>, errors: &mut Vec<Error>) -> Result<End> {
 }
 
 impl<'r> Rollback<'r> {
-    pub fn new(engine: &'r Engine<'r>, plan: &'r Plan, scope: UndoScope) -> Self {
-        Self { engine, plan, scope, failed_calls: RefCell::default(), unrestored: RefCell::default() }
+    pub fn new(
+        engine: &'r Engine<'r>,
+        plan: &'r Plan,
+        restoration: Option<&'r Restoration>,
+        scope: UndoScope,
+    ) -> Self {
+        Self {
+            engine,
+            plan,
+            restoration,
+            scope,
+            failed_calls: RefCell::default(),
+            unrestored: RefCell::default(),
+        }
     }
 
     /// Brings the stack back to the resource states that it had before this run. `goes_on` says whether an

@@ -9,6 +9,7 @@ use crate::lifecycle::engine::{RecordedResource, concerned, finish, put};
 use crate::lifecycle::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
+use crate::plan::restoration::Earlier;
 use crate::plan::{self, Operation};
 use crate::protocol::call::End;
 use crate::protocol::rollback::{self, Undo, pending};
@@ -142,12 +143,31 @@ impl Rollback<'_> {
         Ok(self.engine.change(changes).await?.did(Work::Restore))
     }
 
+    /// Gives a resource that the run has taken back the properties with which it was retained. A shorter retention would otherwise
+    /// go on deleting its data.
+    pub(super) async fn restore_retained(&self, id: &str) -> Result<End> {
+        let Some(now) = self.engine.resource(id) else { return Ok(End::Done) };
+        let retained = self.plan.taken_back.get(id).or_else(|| self.restoration?.retained.get(id));
+        let retained =
+            retained.filter(|state| state.has_same_id(&now) && Earlier::Retained(state).has_properties());
+
+        match retained {
+            Some(retained) if retained.properties() != now.properties() || now.may_deviate() => {
+                Ok(Box::pin(self.restore(id, retained)).await?.end())
+            }
+            _ => Ok(End::Done),
+        }
+    }
+
     async fn undo_replacement(
         &self,
         id: &str,
         before: &ResourceState,
         replacement: &ResourceState,
     ) -> Result<StepEnd> {
+        finish!(self.restore_retained(id).await?);
+        let replacement = &self.engine.resource(id).unwrap_or_else(|| replacement.clone());
+
         let new = RecordedResource::live(id, replacement);
         let waiting = self.engine.current(&RecordedResource::pending(id, before));
         let replace_policy = replacement.update_replace_policy();
