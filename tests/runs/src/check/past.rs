@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::Scene;
 use crate::app::{STACKS, Stack, StackName, app_of};
-use crate::aws::cloud::Resource;
+use crate::aws::cloud::{Operation, Resource};
 use crate::aws::lambda::KEPT_REVISIONS;
 use crate::run::{Command, Intent, Run};
 
@@ -353,8 +353,12 @@ impl Scene<'_> {
 
     fn has_changed(&self, run: &Run, stack: StackName) -> bool {
         let [before, after] = [self.before, self.after].map(|view| view.stack(stack));
-        let has_called =
-            self.changes.iter().any(|change| !change.actor.recovers && change.actor.stack.starts_with(stack));
+        // A run that only deletes may be finishing an earlier one.
+        let has_called = self.changes.iter().any(|change| {
+            !change.actor.recovers
+                && change.actor.stack.starts_with(stack)
+                && change.operation != Operation::Delete
+        });
         let has_published = (before.version, &before.parameter) != (after.version, &after.parameter);
         let has_begun = run.outcome(stack) != "notStarted" && (before.was_deployed || after.was_deployed);
 

@@ -12,6 +12,7 @@ use crate::format::Format;
 use crate::input::options::is_default;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
+use crate::plan::leftovers::stuck;
 use crate::plan::ownership::has_generated_id;
 use crate::plan::restoration::{ResourceIdentities, identity_of, published_resources};
 use crate::plan::retained::Retained;
@@ -21,7 +22,7 @@ use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::run::plan::StackReason;
 use crate::run::queue::waves::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
-use crate::state::{Import, ResourceLocation, ResourceState};
+use crate::state::{Deploy, Import, ResourceLocation, ResourceState};
 
 /// What a run was about to do to a stack. It has no values of properties.
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
@@ -135,12 +136,25 @@ impl StoredEntry {
         })
     }
 
-    /// Whether a plan gives a stack another revision, or changes its resources or its producers.
+    /// Whether a plan gives a stack another revision, or changes its resources or its producers. The deletes that an earlier deploy has
+    /// left over are in the entry of that one. Otherwise a rollback would undo only the run that has tried them again.
     ///
     /// # Errors
     /// Returns the errors of [`BoundStack::revision`](crate::run::planning::stack::BoundStack::revision).
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
-        Ok(changing_steps(plan).next().is_some()
+        let deploy = stack.record.deploy().unwrap_or_default();
+        let failing = stuck(&plan.deletes);
+        let is_left_over = |step: &Step| {
+            let id = if step.id == step.logical_id {
+                step.id.clone()
+            } else {
+                Deploy::pending_id(&step.logical_id)
+            };
+            step.operation == Operation::Delete
+                && (deploy.left_over.contains(&id) || failing.contains(&step.id))
+        };
+
+        Ok(!changing_steps(plan).all(is_left_over)
             || stack.record.has_unfinished_moves()
             || stack.record.is_staged()
             || gets_other_producer(stack, plan)
