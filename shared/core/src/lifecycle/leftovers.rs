@@ -20,6 +20,9 @@ impl Engine<'_> {
             self.note_failed_delete(&left).await?;
             return Err(error.hint(self.hint_of_leftover(&left)));
         }
+        if self.is_leaving() {
+            return self.abandon(&left, &error).await;
+        }
         self.log.warn(&left.logical_id, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
         Ok(StepEnd::Postponed)
     }
@@ -35,14 +38,20 @@ impl Engine<'_> {
             return Err(error);
         };
 
-        let Some(_locked) = self.take(&concerned(&left.logical_id, &left.state)).await? else {
-            return Ok(StepEnd::Later);
-        };
         self.abandon(&left, &error).await
+    }
+
+    /// Whether the deploy removes the whole stack, as a destroy does.
+    fn is_leaving(&self) -> bool {
+        self.record().deploy().is_some_and(|deploy| deploy.is_dissolving)
     }
 
     /// Takes a resource off the record whose delete has failed, and names it.
     async fn abandon(&self, left: &RecordedResource, error: &Error) -> Result<StepEnd> {
+        let Some(_locked) = self.take(&concerned(&left.logical_id, &left.state)).await? else {
+            return Ok(StepEnd::Later);
+        };
+
         for physical in self.physical_resources(&left.logical_id, &left.state) {
             self.warn_that_it_stays(
                 left,
@@ -70,6 +79,14 @@ impl Engine<'_> {
     }
 
     pub(super) fn hint_of_leftover(&self, left: &RecordedResource) -> String {
+        if self.is_leaving() {
+            let key = self.key();
+            return format!(
+                "the same deploy or `cdkdctl destroy {} --region {}` tries once more, and then leaves it in AWS",
+                key.stack, key.region
+            );
+        }
+
         let again = "its delete stays pending: later deploys try again, and only warn";
 
         // A release needs a revision.

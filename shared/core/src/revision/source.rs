@@ -126,7 +126,9 @@ impl Kind {
             return Self::Nowhere(OF_ANOTHER_TOOL);
         };
         match deploy.revision {
-            _ if deploy.is_dissolving => Self::Nowhere("its resources have moved to other stacks"),
+            _ if deploy.is_dissolving => {
+                Self::Nowhere("it is pruned, or its resources have moved to other stacks")
+            }
             // A record whose checksum does not match was written by another tool or an earlier cdkd, so the
             // revision may no longer describe it.
             Some(digest)
