@@ -1,5 +1,7 @@
 //! Finds the exports that a run [retires](cdkd_core::run::planning::retirement), or keeps retired.
 
+use std::collections::BTreeSet;
+
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::Result;
@@ -9,7 +11,7 @@ use cdkd_core::run::planning::retirement::{self, Candidate};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 
 /// Tells each stack which of the exports that it gives up stay for others, and returns all of these. Without `is_asked`, only
-/// those can stay that are retired already.
+/// those can stay that are retired already, or that a leftover in a stack of the run imports.
 pub(crate) async fn decide(
     invocation: &Invocation,
     view: &View<'_>,
@@ -18,17 +20,21 @@ pub(crate) async fn decide(
     stacks: &mut [UnplannedStack],
 ) -> Result<DroppedExports> {
     let dropped = planned_stacks.dropped();
+    let of_leftovers: BTreeSet<String> =
+        stacks.iter().flat_map(UnplannedStack::imports_of_leftovers).collect();
+
     let mut candidates = Vec::new();
     for stack in &*stacks {
         let key = stack.key();
         let before = stack.record.retired();
         // An export that moves to another stack stays by itself.
         let may_stay = |name: &String| {
-            (is_asked || before.contains_key(name)) && !planned_stacks.will_export(&key.region, name)
+            (is_asked || before.contains_key(name) || of_leftovers.contains(name))
+                && !planned_stacks.will_export(&key.region, name)
         };
         let given_up = dropped.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name));
         let names: Vec<String> = given_up.map(|(_, name)| name.clone()).collect();
-        let mut candidate = Candidate::new(key, stack.reads().exports.into_keys());
+        let mut candidate = Candidate::from_stack(stack);
         if !names.is_empty() {
             candidate.consumers = view.consumers(key, Some(&names)).await?.consumers;
             let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };

@@ -4,7 +4,6 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::parse_payload;
 use cdkd_aws::references::View;
-use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::edges::Extract;
@@ -17,6 +16,7 @@ use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::safeguard::Safeguard;
+use cdkd_core::{Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -108,5 +108,16 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
     }
-    found.refuse(key)
+    found.refuse(key).map_err(|error| {
+        if run.operation == RunOperation::Deploy { with_hint_of_leftovers(error) } else { error }
+    })
+}
+
+/// The run has deployed its consumers by now. So one of them may hold the old value only in a resource that it could not delete.
+fn with_hint_of_leftovers(error: Error) -> Error {
+    let others = error.hint_text().unwrap_or_default().to_owned();
+    error.hint(format!(
+        "if such a stack has a delete that keeps failing, give that resource up with `cdkdctl release STACK --resource PHYSICAL_ID`, \
+         and deploy again. Otherwise {others}"
+    ))
 }

@@ -1,6 +1,6 @@
 //! A delete that keeps failing blocks nothing.
 
-use cdkd_e2e::{Handler, Stack, World, setting, success, world};
+use cdkd_e2e::{App, Handler, QUEUE, Stack, World, setting, success, world};
 use serde_json::{Value, json};
 
 use super::resources::resource;
@@ -69,4 +69,68 @@ fn the_corrected_app_deploys_although_a_handler_refuses_to_delete_its_failed_cre
 
     world.deploy(app("right"));
     assert_eq!(handler.take(), ["Delete wrong"]);
+}
+
+#[test]
+fn a_run_that_only_tries_a_delete_again_is_not_the_last_deploy() {
+    let world = world();
+    replace_full_bucket(&world, "TriedAgain", ["tried-again-old", "tried-again-new"]);
+    for _ in 0..2 {
+        world.deploy(bucket("TriedAgain", "tried-again-new", "2"));
+    }
+
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["TriedAgain"] })).output();
+    assert_eq!(world.held("TriedAgain"), "1");
+}
+
+#[test]
+fn a_second_prune_names_a_leftover_and_ends() {
+    let world = world();
+    let rest = || Stack::with("PruneStays", &json!({ "P": setting(&json!("1")) }));
+    let input = json!({ "appName": "full-bucket", "prune": true });
+    world.deploy_with([rest(), bucket("PruneGoes", "prune-full", "1")], input.clone()).output();
+    world.aws.api().put_object("prune-full", "order", b"kept").unwrap();
+
+    let cause = world.deploy_with(rest(), input.clone()).refused("ProvisioningFailed");
+    assert!(cause["hint"].to_string().contains("cdkdctl destroy PruneGoes"), "{cause}");
+
+    let output = world.deploy_with(rest(), input).output();
+    assert!(output["warnings"].to_string().contains("`prune-full` of `Files` stays in AWS"), "{output}");
+    assert!(world.aws.record("PruneGoes").unwrap().is_none());
+    assert_eq!(world.aws.api().list_objects("prune-full", "").unwrap(), ["order"]);
+}
+
+#[test]
+fn a_producer_keeps_what_a_leftover_imports_and_deploys() {
+    let world = world();
+    let handler = Handler::new(&world, "holds-an-import", |event| {
+        let status = if event["RequestType"] == "Delete" { "FAILED" } else { "SUCCESS" };
+        Some(success(event, "holding-hook", &json!({ "Status": status, "Reason": "never" })))
+    });
+    let app = |has_feature: bool| {
+        let mut producer = json!({ "Resources": { "P": setting(&json!("1")) } });
+        let mut consumer = json!({ "P": setting(&json!("1")) });
+        if has_feature {
+            producer["Resources"]["Jobs"] = json!({ "Type": QUEUE });
+            producer["Outputs"] =
+                json!({ "Url": { "Value": { "Ref": "Jobs" }, "Export": { "Name": "held-jobs" } } });
+            let properties =
+                json!({ "ServiceToken": handler.token, "Queue": { "Fn::ImportValue": "held-jobs" } });
+            consumer["Hook"] = resource("Custom::Hook", &properties);
+        }
+        App::from(Stack::new("HeldFrom", &producer))
+            .stack(Stack::with("Holding", &consumer).after(&["HeldFrom"]))
+    };
+    world.deploy(app(true));
+    let queue = world.physical_id("HeldFrom", "Jobs");
+
+    world.try_deploy(app(false)).refused("ProvisioningFailed");
+    world.deploy(app(false));
+    assert!(world.queue_lives(&queue));
+
+    world
+        .run("cdkd-deploy", &json!({ "redeploy": true, "stacks": ["Holding"], "forget": ["holding-hook"] }))
+        .output();
+    world.deploy(app(false));
+    assert!(!world.queue_lives(&queue));
 }

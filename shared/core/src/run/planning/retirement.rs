@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::{Operation, Plan, Step};
+use crate::plan::{Operation, Plan, Step, is_wanted_in};
 use crate::references::export_state::{self, lock_of};
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
@@ -23,7 +23,7 @@ use crate::references::scan::Consumer;
 use crate::run::steps::resolve::{UnplannedStack, before};
 use crate::schedule::reachable;
 use crate::state::tree::id;
-use crate::state::{Provenance, Provenances, Record};
+use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::StackTree;
 
 /// A stack of a run, with the stacks that import the exports which it may retire.
@@ -32,6 +32,8 @@ pub struct Candidate {
     key: RecordKey,
     /// The names that its templates import.
     imports: BTreeSet<String>,
+    /// Whether a delete of it keeps failing. That resource may use any of its earlier imports.
+    has_stuck_delete: bool,
     /// The stacks of cdkd that have these exports on record as imports.
     pub consumers: Vec<Consumer>,
     /// The stacks of CloudFormation that import them.
@@ -40,7 +42,20 @@ pub struct Candidate {
 
 impl Candidate {
     pub fn new(key: &RecordKey, imports: impl Iterator<Item = String>) -> Self {
-        Self { key: key.clone(), imports: imports.collect(), consumers: Vec::new(), importers: Vec::new() }
+        Self {
+            key: key.clone(),
+            imports: imports.collect(),
+            has_stuck_delete: false,
+            consumers: Vec::new(),
+            importers: Vec::new(),
+        }
+    }
+
+    pub fn from_stack(stack: &UnplannedStack) -> Self {
+        Self {
+            has_stuck_delete: stack.has_stuck_delete(),
+            ..Self::new(stack.key(), stack.reads().exports.into_keys())
+        }
     }
 }
 
@@ -55,6 +70,7 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
             stacks.iter().zip(&retired).any(|(stack, retired)| {
                 stack.key == lock_of(&consumer.key)
                     && retired.is_empty()
+                    && !stack.has_stuck_delete
                     && !stack.imports.contains(&consumer.export)
             })
         };
@@ -118,6 +134,29 @@ pub fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
 }
 
 impl UnplannedStack {
+    fn has_stuck_delete(&self) -> bool {
+        let has_failed = |(_, state): &(&str, &ResourceState)| state.failed_delete().is_some();
+        let is_unwanted = |id: &str| self.tree().is_ok_and(|tree| !is_wanted_in(&tree, id));
+
+        let has_one = self.record.pending_states().any(|recorded| has_failed(&recorded))
+            || self.record.resources().filter(has_failed).any(|(id, _)| is_unwanted(id));
+        // A stack that leaves gives such a resource up.
+        has_one && !self.reason().leaves()
+    }
+
+    /// Returns the names that the stack imports only for a resource whose delete keeps failing. Their producers retire them without
+    /// being asked to, because they would otherwise fail in each deploy.
+    pub fn imports_of_leftovers(&self) -> BTreeSet<String> {
+        if !self.has_stuck_delete() {
+            return BTreeSet::new();
+        }
+
+        let wanted = self.reads().exports;
+        let imports =
+            self.records().filter_map(|(_, record)| Reads::of(record).ok()).flat_map(|reads| reads.imports);
+        imports.map(|import| import.export_name).filter(|name| !wanted.contains_key(name)).collect()
+    }
+
     /// Takes what the exports to retire need out of a plan.
     ///
     /// # Errors
