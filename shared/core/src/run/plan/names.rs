@@ -91,7 +91,7 @@ fn find<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Result<&'c Candi
         [] => {
             let hint = match nearest(name, candidates.iter().map(|candidate| candidate.id)) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => "name its logical id or its construct path".to_owned(),
+                None => "name its logical id, or its construct path if the run selects its stack".to_owned(),
             };
             Err(refusal(name, "no stack of the run has deployed such a resource").hint(hint))
         }
