@@ -77,7 +77,7 @@ fn stacks(root: &Path, folder: &Path) -> Result<Vec<Stack>> {
         let properties = &artifact["properties"];
         match text(&artifact["type"]) {
             "cdk:cloud-assembly" => {
-                found.extend(stacks(root, &folder.join(text(&properties["directoryName"])))?)
+                found.extend(stacks(root, &folder.join(text(&properties["directoryName"])))?);
             }
             "aws:cloudformation:stack" => found.push(Stack {
                 template: folder.join(text(&properties["templateFile"])),

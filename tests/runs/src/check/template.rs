@@ -211,9 +211,10 @@ impl Scene<'_> {
             });
             let has_other_owner =
                 self.checker.owners.get(&resource.serial).is_some_and(|owners| owners.len() > 1);
+            let is_leftover = seen.lists(id) && run.warns_of_pending_delete();
             self.checker.owns(name, resource.serial)
                 && !bound.contains(id)
-                && !(seen.lists(id) && run.warns_of_pending_delete())
+                && !is_leftover
                 && !self.checker.may_stay.contains(&resource.serial)
                 && !(has_other_owner && (is_elsewhere || self.has_faults()))
         };

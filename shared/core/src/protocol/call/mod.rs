@@ -59,6 +59,7 @@ const IN_USE: u64 = 10_000;
 
 /// A call that is to be made.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Request {
     pub logical_id: String,
     pub operation: Operation,
