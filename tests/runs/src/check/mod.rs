@@ -157,6 +157,8 @@ pub struct Checker {
     forgotten: BTreeSet<String>,
     /// Whether an earlier version of cdkd has stored the stacks, so that records may lack their provenance.
     has_earlier_records: bool,
+    /// Whether a deploy has left its assets in the bucket of CDK, so that a rollback may return there.
+    has_used_cdk_storage: bool,
     /// The rule of the installation, with its stack.
     pub rule: Option<(Rule, StackName)>,
 }
@@ -318,6 +320,8 @@ impl Checker {
         self.past = scene.past_after();
         self.known = known.into();
         self.note_imported(runs, &after);
+        self.has_used_cdk_storage |=
+            runs.iter().any(|run| run.intent.options.use_cdk_bootstrap_assets == Some(true));
         self.early_outcomes.extend(early_outcomes);
         account.cloud.borrow_mut().checked_changes = changes;
         self.view = after;

@@ -386,7 +386,8 @@ impl<'a> PlannedStacks<'a> {
             (Kind::Layer, _) => {
                 let is_with_cdk = text(&live["Content"], "S3Bucket") == CDK_BUCKET;
                 let has_place = is_with_cdk == (intent.options.use_cdk_bootstrap_assets == Some(true));
-                text(&live["Content"], "S3Key") == asset_of(resource) && has_place
+                let may_move = intent.is_rollback() && self.scene.checker.has_used_cdk_storage;
+                text(&live["Content"], "S3Key") == asset_of(resource) && has_place && !may_move
             }
             (Kind::Queue, Source::Nothing) => !text(live, "QueueName").starts_with("fixed-"),
             (Kind::Queue, word) => live["QueueName"] == resource.queue_name(&self.value(name, word)),
