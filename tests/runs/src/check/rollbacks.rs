@@ -153,7 +153,7 @@ impl Scene<'_> {
 
 /// Whether a rollback may land on what a run has left. Whoever names a run gets what was there before it, complete or not.
 fn is_target(rollback: &Run, reach: &Reach<'_>, run: &PastRun, stacks: &BTreeSet<StackName>) -> bool {
-    let has_stack = |stacks: &BTreeSet<StackName>| !run.members.is_disjoint(stacks);
+    let has_stack = |stacks: &BTreeSet<StackName>| !(&run.members | &run.changed).is_disjoint(stacks);
     let is_related = has_stack(stacks) || reach.undone.iter().any(|undone| has_stack(&undone.members));
 
     // An app never undoes the run of another one, which may have stacks that the first knows nothing of.

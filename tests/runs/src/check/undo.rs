@@ -41,7 +41,7 @@ impl Scene<'_> {
         // One setback is the cause of the failure. Only another one can have hit the undo.
         let is_disturbed = setbacks.len() + usize::from(run.intent.has_alarm) > 1 && !claims_undo(run, stack);
 
-        for (id, first) in self.first_calls(stack) {
+        for (id, first) in self.first_calls(run, stack) {
             let is = self.after.resources.get(id);
             let detail = || format!("{stack}: {id} was {:?}, and is {is:?}", first.found);
             let Some(was) = &first.found else {
@@ -58,9 +58,14 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// Returns the first call of a stack for each resource that it has changed. Those that finish an earlier run do not count.
-    fn first_calls(&self, stack: StackName) -> BTreeMap<&str, &Change> {
-        let own = |change: &&Change| change.actor.stack.starts_with(stack) && !change.actor.recovers;
+    /// Returns the first call of a stack for each resource that it has changed. Those of an earlier run do not count.
+    fn first_calls(&self, run: &Run, stack: StackName) -> BTreeMap<&str, &Change> {
+        let own = |change: &&Change| {
+            let actor = &change.actor;
+            actor.stack.starts_with(stack)
+                && !actor.recovers
+                && actor.execution.as_ref() == Some(&run.execution)
+        };
 
         let mut first = BTreeMap::new();
         for change in self.changes.iter().filter(own).filter(|change| change.result.is_ok()) {
