@@ -10,15 +10,16 @@ use super::template::{is_as, resources, wanted};
 use crate::app::StackName;
 use crate::aws::cloud::text;
 use crate::lifecycle::cloud::{Cloud, Key, Object, key, parent};
-use crate::lifecycle::types::{ALIAS, ROLE_POLICY, TABLE};
+use crate::lifecycle::types::{ALIAS, GROUP, PARAMETER, ROLE, ROLE_POLICY, TABLE};
 
 /// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
-pub fn adoptable(cloud: &Cloud, template: &Value) -> BTreeMap<String, Key> {
+pub fn adoptable(cloud: &Cloud, template: &Value, follows_hint: bool) -> BTreeMap<String, Key> {
     let mut taken = BTreeSet::new();
     let found = resources(template).filter_map(|(id, resource)| {
         let type_name = text(resource, "Type");
         let properties = &resource["Properties"];
-        if ![TABLE, ALIAS, ROLE_POLICY].contains(&type_name) {
+        let is_hinted = follows_hint && [GROUP, PARAMETER, ROLE].contains(&type_name);
+        if !is_hinted && ![TABLE, ALIAS, ROLE_POLICY].contains(&type_name) {
             return None;
         }
         let key = cloud.namesake(type_name, properties)?;
