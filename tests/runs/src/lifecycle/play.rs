@@ -139,7 +139,8 @@ impl Player<'_> {
         let mut adopted = BTreeMap::new();
         if change.adopts && !self.has_journal(stack) {
             let record = self.record(stack);
-            adopted = offers::adoptable(&account.things.cloud.borrow(), &template, change.follows_hint);
+            adopted =
+                offers::adoptable(&account.things.cloud.borrow(), stack, &template, change.follows_hint);
             adopted.retain(|id, _| record.as_ref().is_none_or(|record| record.resource(id).is_none()));
         }
         offers::make(&mut account.things.cloud.borrow_mut(), stack, &template, &adopted, !faults.is_empty());

@@ -13,7 +13,12 @@ use crate::lifecycle::cloud::{Cloud, Key, Object, key, parent};
 use crate::lifecycle::types::{ALIAS, GROUP, PARAMETER, ROLE, ROLE_POLICY, TABLE};
 
 /// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
-pub fn adoptable(cloud: &Cloud, template: &Value, follows_hint: bool) -> BTreeMap<String, Key> {
+pub fn adoptable(
+    cloud: &Cloud,
+    stack: StackName,
+    template: &Value,
+    follows_hint: bool,
+) -> BTreeMap<String, Key> {
     let mut taken = BTreeSet::new();
     let found = resources(template).filter_map(|(id, resource)| {
         let type_name = text(resource, "Type");
@@ -23,8 +28,10 @@ pub fn adoptable(cloud: &Cloud, template: &Value, follows_hint: bool) -> BTreeMa
             return None;
         }
         let key = cloud.namesake(type_name, properties)?;
-        let is_free =
-            cloud.objects[&key].owner.is_none() && is_as(type_name, &cloud.objects[&key], properties);
+        let object = &cloud.objects[&key];
+        // What a failed run reports as retained still counts as the stack's, until one of its runs succeeds.
+        let is_retained = follows_hint && object.owner == Some(stack) && object.is_named;
+        let is_free = (object.owner.is_none() || is_retained) && is_as(type_name, object, properties);
         (is_free && taken.insert(key.clone())).then(|| (id.clone(), key))
     });
     found.collect()
