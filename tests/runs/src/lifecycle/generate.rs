@@ -114,7 +114,6 @@ impl Generator {
             is_imported: self.chance(15),
             is_tagged: self.chance(30),
             adopts: self.chance(20),
-            follows_hint: false,
         };
         Step { action: Action::Change(change), faults: self.faults(), ..Step::default() }
     }

@@ -46,7 +46,4 @@ pub struct Change {
     /// Whether the run takes over resources of its names that belong to nobody.
     #[serde(skip_serializing_if = "is_default")]
     pub adopts: bool,
-    /// Whether it also takes over log groups, roles and parameters, as the hint of a failed create says.
-    #[serde(skip_serializing_if = "is_default")]
-    pub follows_hint: bool,
 }

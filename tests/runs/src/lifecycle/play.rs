@@ -121,10 +121,18 @@ impl Player<'_> {
         if played.outcome == "deployed" {
             self.last_good = Some((stack, played.template));
             self.later_runs.clear();
+        } else if change.is_destroy && self.has_retained(stack) {
+            // The name stays taken even if the destroy has failed, as in CloudFormation.
+            self.later_runs.push((stack, "destroyed".to_owned()));
         } else {
             self.later_runs.push((stack, played.outcome.clone()));
         }
         Ok(played.outcome)
+    }
+
+    fn has_retained(&self, stack: StackName) -> bool {
+        let cloud = self.account.things.cloud.borrow();
+        cloud.objects.values().any(|object| object.owner == Some(stack) && object.is_named)
     }
 
     async fn run(
@@ -139,8 +147,7 @@ impl Player<'_> {
         let mut adopted = BTreeMap::new();
         if change.adopts && !self.has_journal(stack) {
             let record = self.record(stack);
-            adopted =
-                offers::adoptable(&account.things.cloud.borrow(), stack, &template, change.follows_hint);
+            adopted = offers::adoptable(&account.things.cloud.borrow(), &template);
             adopted.retain(|id, _| record.as_ref().is_none_or(|record| record.resource(id).is_none()));
         }
         offers::make(&mut account.things.cloud.borrow_mut(), stack, &template, &adopted, !faults.is_empty());

@@ -10,28 +10,20 @@ use super::template::{is_as, resources, wanted};
 use crate::app::StackName;
 use crate::aws::cloud::text;
 use crate::lifecycle::cloud::{Cloud, Key, Object, key, parent};
-use crate::lifecycle::types::{ALIAS, GROUP, PARAMETER, ROLE, ROLE_POLICY, TABLE};
+use crate::lifecycle::types::{ALIAS, ROLE_POLICY, TABLE};
 
 /// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
-pub fn adoptable(
-    cloud: &Cloud,
-    stack: StackName,
-    template: &Value,
-    follows_hint: bool,
-) -> BTreeMap<String, Key> {
+pub fn adoptable(cloud: &Cloud, template: &Value) -> BTreeMap<String, Key> {
     let mut taken = BTreeSet::new();
     let found = resources(template).filter_map(|(id, resource)| {
         let type_name = text(resource, "Type");
         let properties = &resource["Properties"];
-        let is_hinted = follows_hint && [GROUP, PARAMETER, ROLE].contains(&type_name);
-        if !is_hinted && ![TABLE, ALIAS, ROLE_POLICY].contains(&type_name) {
+        if ![TABLE, ALIAS, ROLE_POLICY].contains(&type_name) {
             return None;
         }
         let key = cloud.namesake(type_name, properties)?;
-        let object = &cloud.objects[&key];
-        // What a failed run reports as retained still counts as the stack's, until one of its runs succeeds.
-        let is_retained = follows_hint && object.owner == Some(stack) && object.is_named;
-        let is_free = (object.owner.is_none() || is_retained) && is_as(type_name, object, properties);
+        let is_free =
+            cloud.objects[&key].owner.is_none() && is_as(type_name, &cloud.objects[&key], properties);
         (is_free && taken.insert(key.clone())).then(|| (id.clone(), key))
     });
     found.collect()

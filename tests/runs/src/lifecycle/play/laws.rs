@@ -29,12 +29,7 @@ impl Player<'_> {
 
         for adopts in [false, true] {
             self.account.tell(|| "---- the way on".to_owned());
-            let change = Change {
-                stack: usize::from(stack != STACKS[0]),
-                adopts,
-                follows_hint: adopts,
-                ..Change::default()
-            };
+            let change = Change { stack: usize::from(stack != STACKS[0]), adopts, ..Change::default() };
             if self.run_and_check(&change, template.clone(), &[], Map::new()).await? == "deployed" {
                 return Ok(true);
             }
