@@ -23,6 +23,7 @@ use serde_json::json;
 
 use self::past::Past;
 pub use self::refusals::Reason;
+use self::undo::FailedUpdate;
 use self::view::View;
 
 use crate::app::{STACKS, Source, Stack, StackName};
@@ -147,6 +148,7 @@ pub struct Checker {
     former_owners: BTreeMap<u64, BTreeSet<StackName>>,
     /// The serials of the resources that may stay in AWS without an owner.
     may_stay: BTreeSet<u64>,
+    failed_updates: Vec<FailedUpdate>,
     /// The serials of the resources that were taken over as they are.
     adopted: BTreeSet<u64>,
     /// Those of them that a stack has certainly taken over, or adopted from CloudFormation.
@@ -317,7 +319,9 @@ impl Checker {
         scene.check_templates()?;
         let reason = scene.check_refusals()?;
         let known = STACKS.map(|stack| (stack, scene.known_after(stack)));
+        let failed_updates = scene.failed_updates();
         self.past = scene.past_after();
+        self.failed_updates.extend(failed_updates);
         self.known = known.into();
         self.note_imported(runs, &after);
         self.has_used_cdk_storage |=

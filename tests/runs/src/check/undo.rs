@@ -16,7 +16,34 @@ struct Setback<'a> {
     is_delete: bool,
 }
 
+/// An update that has taken effect, although AWS has reported its failure. If its run leaves it so, the next undo returns to the
+/// last values that AWS has confirmed, as that of CloudFormation does.
+pub struct FailedUpdate {
+    confirmed: Resource,
+    left: Resource,
+}
+
 impl Scene<'_> {
+    pub(super) fn failed_updates(&self) -> Vec<FailedUpdate> {
+        let has_failed = |change: &&Change| {
+            change.operation == Operation::Update
+                && self.faults.iter().any(|fault| fault.is_lasting() && fault.request.contains(&change.id))
+        };
+        let failed = |change: &Change| {
+            let left = self.after.resources.get(&change.id)?.clone();
+            Some(FailedUpdate { confirmed: change.found.clone()?, left })
+        };
+
+        self.changes.iter().filter(has_failed).filter_map(failed).collect()
+    }
+
+    fn is_as_before(&self, is: &Resource, was: &Resource) -> bool {
+        let is_undone =
+            |update: &FailedUpdate| looks_like(&update.left, was) && looks_like(is, &update.confirmed);
+
+        looks_like(is, was) || self.checker.failed_updates.iter().any(is_undone)
+    }
+
     pub(super) fn check_undo(&self) -> Checked {
         for stack in STACKS {
             let &[run] = self.runs_of(stack).as_slice() else { continue };
@@ -52,7 +79,7 @@ impl Scene<'_> {
 
             let cannot_be_restored = is_disturbed
                 && setbacks.iter().any(|setback| !setback.is_delete && setback.request.contains(id));
-            let is_as_before = is.is_some_and(|is| looks_like(is, was));
+            let is_as_before = is.is_some_and(|is| self.is_as_before(is, was));
             ensure(is_as_before || cannot_be_restored, law("an old resource is not as before"), detail)?;
         }
         Ok(())
