@@ -141,8 +141,9 @@ impl ProxyStack<'_> {
                 Err(failure) if !remains.is_empty() && failure.message.contains("_IN_PROGRESS state") => {
                     continue;
                 }
-                sent => sent.map_err(|failure| self.failed(failure, "change"))?,
-            };
+                Err(failure) if !may_be_repeated(&failure) => return Err(self.failed(failure, "change")),
+                Ok(_) | Err(_) => {}
+            }
             // A stack that could not be created earlier is deleted first.
             was_sent = !is_broken || self.find().await?.is_some();
         }
@@ -165,6 +166,13 @@ impl ProxyStack<'_> {
         let reason = last_failure(&invocation.aws, &key.region, key.stack.as_str(), None).await;
         reason.unwrap_or_else(|| "it gives no reason".to_owned())
     }
+}
+
+/// Whether CloudFormation may have refused a request only because an earlier try has arrived. The stack then shows the outcome.
+fn may_be_repeated(failure: &Failure) -> bool {
+    failure.code == "AlreadyExistsException"
+        || failure.message.contains("_IN_PROGRESS state")
+        || failure.message.contains("No updates are to be performed")
 }
 
 fn not_a_proxy(key: &RecordKey) -> Error {
