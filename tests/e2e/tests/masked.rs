@@ -153,14 +153,14 @@ fn s24_a_secret_that_a_handler_repeats_reaches_its_users_and_goes_with_its_resou
     let world = world();
     let name = "Repeated";
     let stores = attribute_stores(&world);
-    secrets_manager(&world, "CreateSecret", &json!({ "Name": "repeated", "SecretString": PASSWORD }));
+    secrets_manager(&world, "CreateSecret", &json!({ "Name": "masked/repeated", "SecretString": PASSWORD }));
     let url = |host: &str| format!("https://u:{PASSWORD}@{host}/");
     let handler = Handler::new(&world, "repeated", move |event| {
         let host = event["ResourceProperties"]["Host"].as_str().unwrap();
         Some(success(event, host, &json!({ "Data": { "Url": url(host) } })))
     });
 
-    let properties = json!({ "ServiceToken": handler.token, "Host": "one", "Login": "{{resolve:secretsmanager:repeated}}" });
+    let properties = json!({ "ServiceToken": handler.token, "Host": "one", "Login": "{{resolve:secretsmanager:masked/repeated}}" });
     let mut resources = json!({ "Hook": { "Type": "Custom::Hook", "Properties": properties } });
     for (user, host) in [("First", "one"), ("Later", "one"), ("Replaced", "two"), ("Last", "two")] {
         resources["Hook"]["Properties"]["Host"] = json!(host);
