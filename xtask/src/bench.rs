@@ -20,6 +20,7 @@ mod scrub;
 mod stacks;
 mod start;
 mod template;
+mod undo;
 mod upload;
 mod watch;
 
@@ -96,6 +97,8 @@ enum Deploys {
     Everyday,
     /// From the save until it is live, with the synthesis, beside `cdk watch`
     Watch,
+    /// From the failure of a deploy until the old code is live
+    Undo,
     /// Twelve stacks in a branching graph
     Graph,
     /// Up to 100 stacks that have not changed
@@ -121,6 +124,7 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
         Deploys::Change => change::measure(),
         Deploys::Everyday => everyday::measure(),
         Deploys::Watch => watch::measure(),
+        Deploys::Undo => undo::measure(),
         Deploys::Graph => graph::branching(),
         Deploys::Unchanged => graph::unchanged(),
         Deploys::Large => graph::large(),

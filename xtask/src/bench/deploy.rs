@@ -371,7 +371,7 @@ fn permission(function: &str, principal: &str) -> Value {
 }
 
 /// A distribution in front of a bucket that only the distribution may read.
-fn website() -> Value {
+pub(super) fn website() -> Value {
     let mut all = json!({});
     add(&mut all, "Files", "AWS::S3::Bucket", json!({}));
     let control = json!({
