@@ -1,5 +1,6 @@
 //! `cargo xtask apps` takes applications through their whole life on an emulator: each is planned, deployed, deployed
-//! again after its upkeep without a change, and destroyed. Then nothing of it may be left. A table shows which came through.
+//! again after its upkeep without a change, taken through a failed deploy and a rollback, and destroyed. Then nothing of it may be
+//! left. A table shows which came through.
 //!
 //! The snapshots of integration tests, such as those of CDK, often lack the code of their assets. Functions are then
 //! deployed with whatever is there, because nobody calls them. Only the handlers of CDK's own custom resources have to run,
@@ -17,7 +18,7 @@ use std::thread;
 use std::time::Instant;
 
 use cdkd_test_support::laws::DeployedApp;
-use cdkd_test_support::picture::Ignored;
+use cdkd_test_support::picture::{Ignored, Picture};
 use cdkd_test_support::settings_secret::Settings;
 use cdkd_test_support::{Inventory, Json, LocalAws, Options, Outcome, Package, cdk};
 use serde_json::{Value, json};
@@ -136,6 +137,8 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
     let assembly = aws.upload_zip(&archive.zip(1)?)?;
     let inventory = || aws.api().inventory(types.iter().map(String::as_str));
     let before = inventory()?;
+    // The installation and what earlier applications have left do not belong to this one.
+    let ignored: Ignored = Picture::take(aws.api(), &Ignored::new())?.resources.into_keys().collect();
     let plan = aws.deploy(&json!({ "assembly": assembly, "options": { "dryRun": true } }))?;
     row.failure = failure("plan", &plan);
     if row.failure.is_some() {
@@ -152,7 +155,7 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
             aws,
             stacks: stacks.iter().cloned().collect(),
             types: types.clone(),
-            ignored: &Ignored::new(),
+            ignored: &ignored,
             parameters: Vec::new(),
         };
         let checked = app.check_stays_unchanged(resources, || {
@@ -165,6 +168,11 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
             }
         });
         row.failure = checked.err().map(|why| ("deploy again", why));
+
+        if row.failure.is_none() {
+            let checked = app.check_failures(|edit| deploy_edited(aws, folder, edit));
+            row.failure = checked.err().map(|why| ("failures", why));
+        }
     }
 
     let retained = retained(aws, &stacks)?;
@@ -190,6 +198,28 @@ fn deploy_and_destroy(aws: &LocalAws, folder: &Path) -> Result<Row> {
         let _ = aws.api().json(Json::CloudControl, "DeleteResource", &request);
     }
     Ok(row)
+}
+
+/// Deploys the assembly in a folder with an edit of the template of each stack. A new tag updates most resources,
+/// whatever their types.
+fn deploy_edited(aws: &LocalAws, folder: &Path, edit: &dyn Fn(&mut Value)) -> Result<()> {
+    let mut archive = cdk::assembly(folder)?;
+
+    let mut edited = Vec::new();
+    for (name, content) in archive.files() {
+        if name.ends_with(".template.json") && !name.ends_with(".nested.template.json") {
+            let mut template = serde_json::from_slice(content).map_err(|error| format!("{name}: {error}"))?;
+            edit(&mut template);
+            edited.push((name.to_owned(), template.to_string()));
+        }
+    }
+    for (name, template) in edited {
+        archive = archive.file(&name, template.into_bytes());
+    }
+
+    let assembly = aws.upload_zip(&archive.zip(1)?)?;
+    let outcome = aws.deploy(&json!({ "assembly": assembly, "stackTags": { "attempt": "second" } }))?;
+    failure("deploy", &outcome).map_or(Ok(()), |(_, why)| Err(why))
 }
 
 /// Returns the stacks on record, without nested ones.

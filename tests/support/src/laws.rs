@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
+use crate::failures::{add_failing_end, check_has_failed, refuse_failing_ends};
 use crate::picture::{Ignored, Picture, Result, differences};
 use crate::settings_secret::{PASSWORD, Settings};
 use crate::{LocalAws, REGION};
@@ -42,6 +43,37 @@ impl DeployedApp<'_> {
             return Ok(());
         }
         Err(format!("the same app has changed something:\n  {}", faults.join("\n  ")))
+    }
+
+    /// Checks that a failed deploy and its retry leave the picture as it is, that the corrected app deploys, and that a rollback
+    /// returns to the picture. `deploy` has to apply an edit to the template of each stack.
+    pub fn check_failures(&self, deploy: impl Fn(&dyn Fn(&mut Value)) -> Result<()>) -> Result<()> {
+        let picture = self.picture()?;
+        let outputs = self.outputs()?;
+        let check_is_as_before = |moment: &str| {
+            let mut faults = self.picture()?.changes_since(&picture);
+            faults.extend(differences("the output", &self.outputs()?, &outputs));
+            if faults.is_empty() { Ok(()) } else { Err(format!("{moment}: {}", faults.join("; "))) }
+        };
+
+        let failing = |template: &mut Value| {
+            edit(template);
+            add_failing_end(template);
+        };
+        refuse_failing_ends(self.aws)?;
+        for moment in ["after a failed deploy", "after its retry"] {
+            check_has_failed(deploy(&failing))?;
+            check_is_as_before(moment)?;
+        }
+
+        deploy(&edit).map_err(|why| format!("the corrected app: {why}"))?;
+        if check_is_as_before("").is_ok() {
+            return Err("the corrected app has changed nothing".to_owned());
+        }
+
+        let stacks = self.stacks.iter().map(String::as_str);
+        self.cdkdctl(&["rollback", "--yes"].into_iter().chain(stacks).collect::<Vec<_>>())?;
+        check_is_as_before("after a rollback")
     }
 
     fn picture(&self) -> Result<Picture> {
@@ -95,6 +127,16 @@ impl DeployedApp<'_> {
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
+}
+
+/// Gives a template a new queue, and each of its roles another description.
+fn edit(template: &mut Value) {
+    let resources = template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut);
+    for role in resources.filter(|resource| resource["Type"] == "AWS::IAM::Role") {
+        role["Properties"]["Description"] = json!("second attempt");
+    }
+
+    template["Resources"]["SecondAttempt"] = json!({ "Type": "AWS::SQS::Queue" });
 }
 
 /// Checks that no version of any object of cdkd has the password of the secret with settings.

@@ -1,5 +1,6 @@
 //! `cargo xtask apps --adopt` takes templates through their whole life. CloudFormation creates each of them. cdkd adopts it, plans no
-//! change, finds no drift, deploys an edit, changes nothing after its upkeep, gives it back, and adopts and destroys it.
+//! change, finds no drift, deploys an edit, changes nothing after its upkeep, undoes a failed deploy and a successful one, gives it
+//! back, and adopts and destroys it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -142,6 +143,7 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     write_assembly(name, &life.prepared, &edited(&life.prepared.template))?;
     life.cdkdctl(&["deploy", "--yes"]).map_err(step("edit"))?;
     life.check_stays_unchanged(&installation, created.len()).map_err(step("the same app"))?;
+    life.check_failures(name, &installation).map_err(step("failures"))?;
     life.cdkdctl(&["release", STACK, "--yes"]).map_err(step("release"))?;
     let released = life.resources()?;
     let mut imported = created.iter().filter(|(_, (type_name, _))| is_importable(type_name));
@@ -273,6 +275,26 @@ impl Life {
         let app = DeployedApp { aws: &self.aws, stacks, types: self.importable_types(), ignored, parameters };
         app.check_stays_unchanged(seed, || self.cdkdctl(&["deploy", "--yes"]))?;
         laws::check_password_is_not_stored(&self.aws)
+    }
+
+    fn check_failures(&self, name: &str, ignored: &Ignored) -> Result<()> {
+        let stacks = vec![STACK.to_owned()];
+        let app = DeployedApp {
+            aws: &self.aws,
+            stacks,
+            types: self.importable_types(),
+            ignored,
+            parameters: Vec::new(),
+        };
+        let deployed = edited(&self.prepared.template);
+
+        app.check_failures(|edit| {
+            let mut template = deployed.clone();
+            edit(&mut template);
+            write_assembly(name, &self.prepared, &template)?;
+            self.cdkdctl(&["deploy", "--yes"])
+        })?;
+        write_assembly(name, &self.prepared, &deployed).map(drop)
     }
 
     /// Runs a command in the folder of the assembly. What it prints is kept there.

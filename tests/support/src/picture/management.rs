@@ -55,6 +55,10 @@ fn add_parameters(survey: &mut Survey<'_>) -> Result<()> {
         let name = text(&parameter["Name"]);
         let request = json!({ "ResourceType": "Parameter", "ResourceId": name });
         let mut description = survey.api.json(Json::Ssm, "ListTagsForResource", &request)?;
+        // SSM lists the tags in no certain order.
+        if let Some(tags) = description["TagList"].as_array_mut() {
+            tags.sort_by_key(Value::to_string);
+        }
         description["value"] = survey.api.parameter(name)?.unwrap_or_default()["Value"].take();
         survey.add("AWS::SSM::Parameter", name, description);
     }

@@ -11,7 +11,8 @@ pub fn add(survey: &mut Survey<'_>) -> Result<()> {
     let api = survey.api;
     for rule in items(&api.json(Json::Events, "ListRules", &json!({}))?["Rules"]) {
         if survey.wants("AWS::Events::Rule", text(&rule["Name"])) {
-            let mut description = only(rule, "ScheduleExpression EventPattern State");
+            let mut description = only(rule, "ScheduleExpression State");
+            description["EventPattern"] = parsed(&rule["EventPattern"]);
             description["targets"] =
                 api.json(Json::Events, "ListTargetsByRule", &json!({ "Rule": rule["Name"] }))?;
             survey.add("AWS::Events::Rule", text(&rule["Name"]), description);

@@ -94,7 +94,9 @@ impl Picture {
 
         for (type_name, identifier) in api.inventory(types.difference(&described).map(String::as_str))? {
             let request = json!({ "TypeName": type_name, "Identifier": identifier });
-            let found = api.json(Json::CloudControl, "GetResource", &request)?;
+            // The first read of a new resource may not find it.
+            let read = || api.json(Json::CloudControl, "GetResource", &request);
+            let found = read().or_else(|_| read())?;
             let model = parsed(&found["ResourceDescription"]["Properties"]);
             self.resources.insert(Id::new(&type_name, &identifier), model);
         }
