@@ -330,7 +330,9 @@ impl Mover {
     fn find_strays(&mut self) {
         let of = |stack: &MovingStack| {
             let has_arrived = |state: &ResourceState, to: &ResourceLocation| {
-                self.record_of(&to.stack, &stack.key.region).is_some_and(|moving| moving.owns(state))
+                // It may have come back under another id, in a run that died before it could forget the departure.
+                stack.record.owns(state)
+                    || self.record_of(&to.stack, &stack.key.region).is_some_and(|moving| moving.owns(state))
             };
             let left = stack.record.departures().into_iter().filter(|(left, to)| {
                 !stack.wanted.contains_key(&left.logical_id) && !has_arrived(&left.state, to)
