@@ -11,7 +11,9 @@ use cdkd_core::assets::images::collect_images;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
 use cdkd_core::name::Region;
 use cdkd_core::run::documents::assets::Assets;
-use cdkd_core::template::{self, Lookups, ParameterSources, RootStack, StackTree, Template, ValueSources};
+use cdkd_core::template::{
+    self, Lookups, ParameterOrigin, ParameterSources, RootStack, StackTree, Template, ValueSources,
+};
 use cdkd_core::{Code, Error, Result, TemplateLocation, plan, provider};
 use serde_json::{Map, Value};
 
@@ -76,7 +78,9 @@ async fn check_stack(
         if let Some(template) = template.ok()
             && stack.skipped().is_none()
         {
-            template::bind(&template, &sources).map(drop).or_else(ignore_missing)?;
+            template::bind(&template, &sources)
+                .map(drop)
+                .or_else(|error| ignore(Code::MissingParameter, error))?;
         }
     } else {
         let template = template?;
@@ -121,7 +125,7 @@ fn check_template(
         Ok(parameters) => parameters,
         // The record may have the missing value.
         Err(error) => {
-            ignore_missing(error)?;
+            ignore(Code::MissingParameter, error)?;
             // Without all parameters, no condition can be evaluated. So only resources without a condition are checked.
             let conditions = std::iter::empty().collect();
             return plan::check_types(&stack.key(), template, &conditions);
@@ -146,17 +150,22 @@ fn check_template(
         let nested = format!("/{}-{}/", stack.name, path.replace('~', "-"));
         pseudo.stack_id.replace(&format!("/{}/", stack.name), &nested)
     })?;
-    tree.check(ValueSources::nothing())?;
+    match tree.check(ValueSources::nothing()) {
+        // The record may have another value than the default. The plan checks the rules again with that one.
+        Err(error) if parameters.sources.values().any(|origin| *origin == ParameterOrigin::Default) => {
+            ignore(Code::RuleViolation, error)?;
+        }
+        checked => checked?,
+    }
     let types =
         tree.stacks().map(|(_, stack)| plan::check_types(&stack.key, &stack.template, &stack.conditions));
     Ok(Error::collect(types)?.into_iter().flatten().collect())
 }
 
-/// Returns the error unless it only says that parameters have no value.
-fn ignore_missing(error: Error) -> Result<()> {
-    let missing = Code::MissingParameter.name();
+/// Returns the error unless it and all of its parts have this code.
+fn ignore(code: Code, error: Error) -> Result<()> {
     let all = error.details().get("errors").and_then(Value::as_array);
-    let only_missing = error.code() == Code::MissingParameter
-        && all.is_none_or(|all| all.iter().all(|one| one["code"] == missing));
-    if only_missing { Ok(()) } else { Err(error) }
+    let has_only_code =
+        error.code() == code && all.is_none_or(|all| all.iter().all(|one| one["code"] == code.name()));
+    if has_only_code { Ok(()) } else { Err(error) }
 }

@@ -83,6 +83,27 @@ fn t9_zones_parameters_of_ssm_loops_and_policies() {
     assert!(cause["message"].as_str().unwrap().contains("`NoRetain`: nothing is kept here"), "{cause}");
 }
 
+#[test]
+fn a_rule_judges_the_previous_value_of_a_parameter_and_not_its_default() {
+    let world = world();
+    let stack = |path: &str| {
+        let is_given = json!({ "Fn::Not": [{ "Fn::Equals": [{ "Ref": "Owner" }, ""] }] });
+        let template = json!({
+            "Parameters": { "Owner": { "Type": "String", "Default": "" } },
+            "Rules": { "HasOwner": { "Assertions": [{ "Assert": is_given }] } },
+            "Resources": { "Shown": shown(path, &json!({ "Ref": "Owner" })) },
+        });
+        Stack::new("Owned", &template)
+    };
+
+    world.deploy_with(stack("/owned/first"), json!({})).refused("RuleViolation");
+    let given = json!({ "parameters": { "Owned": { "Owner": "platform" } } });
+    assert_eq!(world.deploy_with(stack("/owned/first"), given).word(), "deployed");
+
+    world.deploy(stack("/owned/second"));
+    assert_eq!(world.aws.api().parameter("/owned/second").unwrap().unwrap()["Value"], "platform");
+}
+
 /// The rules of the template check what exists in the account, such as a VPC, its subnets and a hosted zone.
 #[test]
 fn t9_rules_that_ask_the_account_and_names_that_are_computed() {
