@@ -310,7 +310,9 @@ impl Life {
         }
         // The code of an error begins its line. Plans and progress come before it.
         let is_error = |line: &&str| {
-            line.split_once(": ").is_some_and(|(code, _)| code.chars().all(char::is_alphabetic))
+            line.split_once(": ").is_some_and(|(code, _)| {
+                code.starts_with(char::is_uppercase) && code.chars().all(char::is_alphabetic)
+            })
         };
         let error = said.lines().find(is_error).unwrap_or(&said);
         Err(format!("{error} ({})", log.display()))
