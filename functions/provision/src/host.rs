@@ -285,6 +285,15 @@ impl Host for AwsHost<'_> {
         })
     }
 
+    fn retained_resources(&self) -> Pending<'_, Result<Vec<ResourceState>>> {
+        let Session { invocation, key, .. } = self.context.session;
+        Box::pin(async move {
+            let entries = invocation.state.revisions(key).read_entries().await?;
+            let retained = entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion));
+            Ok(retained.map(|retained| retained.state.clone()).collect())
+        })
+    }
+
     fn log_failure(&self, step: &str, error: &Error) {
         tracing::warn!(step, error = error.message(), "a step has failed");
     }

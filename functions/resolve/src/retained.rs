@@ -1,14 +1,14 @@
 //! Finds out which resources that have left the records a plan can take back.
 
 use cdkd_aws::Invocation;
+use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::plan::restoration::{Earlier, Restoration};
-use cdkd_core::plan::retained::retained_under;
+use cdkd_core::plan::retained::{is_on_record, retained_under};
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::state::ResourceState;
-use cdkd_core::{Error, Result};
 
 use crate::each;
 
@@ -38,16 +38,11 @@ pub(crate) async fn take_back(
     if names.is_empty() {
         return Ok(());
     }
-    let revisions = invocation.state.revisions(stack.key());
-    let keys = revisions.history().await?.entries;
-    let entries = Error::collect(each(&keys, |key| revisions.read_entry(key)).await)?;
-    let retained: Vec<_> =
-        keys.iter().zip(&entries).flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
+
+    let entries = invocation.state.revisions(stack.key()).read_entries().await?;
+    let retained: Vec<_> = entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
     for (id, state) in retained_under(&names, &retained) {
-        // The entry of a run that has failed also lists what is still on record.
-        let mut recorded = stack.record.resources().chain(stack.record.pending_states());
-        let is_on_record = recorded.any(|(_, other)| other.has_same_id(&state));
-        if !is_on_record && !is_gone(invocation, stack.key(), &state).await {
+        if !is_on_record(&stack.record, &state) && !is_gone(invocation, stack.key(), &state).await {
             plan.take_back(&id, state);
         }
     }

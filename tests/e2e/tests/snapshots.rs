@@ -42,17 +42,43 @@ fn live(world: &World, function: &str) -> String {
     format!("{} {}", answer[0], answer[1].as_str().unwrap().rsplit(':').next().unwrap())
 }
 
+/// Returns a template of SAM with a [`function`] and the alias `live`.
+fn of_sam(name: &str, number: u32, producer: &str) -> Value {
+    let (code, environment) = function(number, producer);
+    json!({
+        "Transform": "AWS::Serverless-2016-10-31",
+        "Resources": { "Fn": { "Type": "AWS::Serverless::Function", "Properties": {
+            "FunctionName": name, "Runtime": "python3.13", "Handler": "index.handler", "Timeout": 20,
+            "InlineCode": code, "Environment": environment, "AutoPublishAlias": "live",
+        } } },
+    })
+}
+
+#[test]
+fn code_that_has_failed_once_gets_its_retained_version_back() {
+    let world = world();
+    let stack = |number| Stack::new("RetriedUser", &of_sam("retried", number, "Retried"));
+    world.deploy(queue("Retried", "retried"));
+    world.deploy(stack(1));
+
+    // The second failure undoes a deploy that has taken the version back.
+    for _ in 0..2 {
+        let refusal = FaultRule::on("lambda", "UpdateAlias").nth(1);
+        let _refusal = world.rule(refusal.answer(400, "InvalidParameterValueException", "not now"));
+        says(&world.try_deploy(stack(2)).refused("ProvisioningFailed"), &["not now"]);
+        world.deploy(stack(1));
+        assert_eq!(live(&world, "retried"), "1 retried");
+    }
+
+    world.deploy(stack(2));
+    assert_eq!(live(&world, "retried"), "2 retried");
+    assert_eq!(world.deploy(stack(2)).word(), "unchanged");
+}
+
 #[test]
 fn p36_the_alias_of_a_sam_function_follows_a_replaced_queue() {
     let world = world();
-    let (code, environment) = function(1, "Sam");
-    let template = json!({
-        "Transform": "AWS::Serverless-2016-10-31",
-        "Resources": { "Fn": { "Type": "AWS::Serverless::Function", "Properties": {
-            "FunctionName": "of-sam", "Runtime": "python3.13", "Handler": "index.handler", "Timeout": 20,
-            "InlineCode": code, "Environment": environment, "AutoPublishAlias": "live",
-        } } },
-    });
+    let template = of_sam("of-sam", 1, "Sam");
     world.deploy(queue("Sam", "sam-one"));
     world.deploy(Stack::new("SamUser", &template));
     follow(&world, queue("Sam", "sam-two")).output();

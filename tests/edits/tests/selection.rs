@@ -1,4 +1,4 @@
-//! A fixed selection of edits, deployed in all ways but `failure`. `cargo xtask explore edits` draws many more.
+//! A fixed selection of edits, deployed in all ways. `cargo xtask explore edits` draws many more.
 
 use cdkd_edits::{History, Wanted, Way, play};
 
@@ -18,11 +18,16 @@ const COMMITS: &[&str] = &[
     "new-code,add-route,move-table@Dev,describe-secret@Dev",
 ];
 
+/// The number of the commit that fails and is rolled back before it is deployed.
+const FAILING_COMMIT: usize = 9;
+
 #[test]
 fn ordinary_edits_of_a_changing_app_go_live_and_lose_nothing() {
     let history = History::synthesize(Wanted::listed(COMMITS)).unwrap();
     let in_turns = [Way::Pipeline, Way::Alarm, Way::Watch].into_iter().cycle();
-    let ways = in_turns.take(COMMITS.len()).chain([Way::Adoption]).collect();
+    let mut ways: Vec<Way> = in_turns.take(COMMITS.len()).chain([Way::Adoption]).collect();
+    ways[FAILING_COMMIT] = Way::Failure;
+
     let report = play(&history, &[ways], &|_| {}).remove(0);
     assert!(report.faults.is_empty(), "{}", report.faults.join("\n\n"));
     assert_eq!(report.deploys, COMMITS.len() + 1);

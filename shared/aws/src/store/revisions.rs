@@ -209,6 +209,15 @@ impl<'a> Revisions<'a> {
         Ok([self.obsolete(listed, records).await?, markers].concat())
     }
 
+    /// Reads all entries of the history. The latest come last.
+    pub async fn read_entries(self) -> Result<Vec<(EntryKey, StoredEntry)>> {
+        const IN_FLIGHT: usize = 32;
+
+        let keys = self.history().await?.entries;
+        let entries = try_concurrently(IN_FLIGHT, keys.iter().map(|key| self.read_entry(key))).await?;
+        Ok(keys.into_iter().zip(entries).collect())
+    }
+
     /// Reads an entry that a listing has shown.
     pub async fn read_entry(self, key: &EntryKey) -> Result<StoredEntry> {
         let place = key.place(self.key, self.prefix);

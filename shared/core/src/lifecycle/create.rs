@@ -113,7 +113,15 @@ impl Deploy<'_> {
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             state.set_physical_id(&physical_id);
         }
-        engine.create(target, state, name, later).await
+
+        let refusal = match engine.create(target, state, name, later).await {
+            Err(refusal) => refusal,
+            end => return end,
+        };
+        match Box::pin(self.retained_version(target, &refusal)).await? {
+            Some(version) => Box::pin(engine.take_back(target, version, old)).await,
+            None => Err(refusal),
+        }
     }
 }
 

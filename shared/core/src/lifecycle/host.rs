@@ -123,6 +123,9 @@ pub trait Host {
     /// Returns the record of another stack, unless there is none or the same run destroys it.
     fn other_stack<'a>(&'a self, key: &'a RecordKey) -> Pending<'a, Result<Option<Record>>>;
 
+    /// Returns the resources that the stack has retained according to its history. The latest come last.
+    fn retained_resources(&self) -> Pending<'_, Result<Vec<ResourceState>>>;
+
     /// Logs that a step has failed.
     fn log_failure(&self, step: &str, error: &Error);
 }

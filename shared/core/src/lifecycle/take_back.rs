@@ -14,12 +14,14 @@ use crate::name::RecordKey;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
 use crate::plan::restoration::{Earlier, no_longer_fits};
+use crate::plan::retained::is_on_record;
 use crate::plan::{RequiredChange, Step};
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::safeguard::Safeguard;
-use crate::state::ResourceState;
+use crate::services::lambda_version::{equal_version, number_of};
+use crate::state::{DeletionPolicy, ResourceState};
 
 /// An earlier resource that exists, and that is still the stack's own.
 pub(super) struct Returning {
@@ -83,6 +85,35 @@ impl Deploy<'_> {
             }
             _ => Ok(Some(returning)),
         }
+    }
+
+    /// Returns the version because of which Lambda refuses to publish another one, if the stack has itself retained it. No plan can
+    /// know that, because only Lambda can tell whether a function equals its last version.
+    pub(super) async fn retained_version(
+        &self,
+        target: &Target<'_>,
+        refusal: &Error,
+    ) -> Result<Option<Returning>> {
+        let Some(number) = equal_version(refusal.message()) else { return Ok(None) };
+        // Otherwise the undo of this run would delete a version that it has not created.
+        if target.deletion_policy != Some(DeletionPolicy::Retain) {
+            return Ok(None);
+        }
+
+        let is_that_version = |state: &ResourceState| {
+            state.resource_type() == target.type_name()
+                && number_of(state.physical_id()) == Some(number)
+                && target.required_change(state) == RequiredChange::Same
+        };
+        let retained = self.engine.host.retained_resources().await?;
+        let Some(version) = retained.into_iter().rfind(is_that_version) else { return Ok(None) };
+        if is_on_record(&self.engine.record(), &version) {
+            return Ok(None);
+        }
+
+        let mut state = target.noted(&version);
+        self.note_sources(target, &mut state);
+        Ok(Some(Returning { state, pending: None }))
     }
 }
 

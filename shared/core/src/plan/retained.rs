@@ -76,6 +76,11 @@ impl Plan {
     }
 }
 
+/// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
+pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
+    record.resources().chain(record.pending_states()).any(|(_, state)| state.has_same_id(retained))
+}
+
 fn name_property(step: &Step) -> Option<String> {
     Some(schema::lookup(&step.type_name)?.name.as_ref()?.property.clone())
 }

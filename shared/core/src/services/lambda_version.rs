@@ -30,13 +30,17 @@ const CREATE: Timeout = Timeout { minutes: 180, message: "the version is still p
 const UNCHANGED: &str = "the function has not changed since its version ";
 const UNCHANGED_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
 
+/// Returns the number of the version that the function equals, if the refusal of a new version names one.
+pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
+    [UNCHANGED, UNCHANGED_OF_CLOUD_CONTROL].into_iter().find_map(|words| {
+        let (_, rest) = refusal.split_once(words)?;
+        rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
+    })
+}
+
 /// Whether the refusal of a new version says that the function equals another version than the one with this ARN.
 pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
-    let named = [UNCHANGED, UNCHANGED_OF_CLOUD_CONTROL].into_iter().find_map(|words| {
-        let (_, rest) = refusal.split_once(words)?;
-        rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse::<u64>().ok()
-    });
-    named.zip(number_of(arn)).is_some_and(|(named, own)| named != own)
+    equal_version(refusal).zip(number_of(arn)).is_some_and(|(named, own)| named != own)
 }
 
 fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
@@ -84,7 +88,7 @@ fn latest(calls: &mut Calls<'_>, version: &Value) -> Step<Option<String>> {
     Ok(arns.into_iter().filter(|arn| number_of(arn).is_some()).max_by_key(|arn| number_of(arn)))
 }
 
-fn number_of(arn: &str) -> Option<u64> {
+pub(crate) fn number_of(arn: &str) -> Option<u64> {
     arn.rsplit_once(':')?.1.parse().ok()
 }
 
