@@ -24,6 +24,7 @@ mod command;
 mod custom;
 mod drift;
 mod early_creates;
+mod empty_stores;
 mod estate;
 mod faults;
 mod followers;

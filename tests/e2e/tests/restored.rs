@@ -55,7 +55,7 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
     world.deploy(app("one"));
     let first = world.physical_id("RestoredKey", "Orders");
     let changed = folder(&world, "restored-key", &app("two").into());
-    run(api, &["plan", text(&changed)]).shows("is created empty; the old one stays in AWS");
+    run(api, &["plan", text(&changed)]).shows("the app gets an empty one; the old one stays in AWS");
     let replaced = world.deploy(app("two"));
     let second = world.physical_id("RestoredKey", "Orders");
 

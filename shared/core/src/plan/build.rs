@@ -485,6 +485,7 @@ impl Planner<'_> {
             provider: None,
             exports: Vec::new(),
             is_exposed: false,
+            has_empty_successor: false,
         })
     }
 }

@@ -118,6 +118,7 @@ pub(super) fn deletes_but(
             provider: None,
             exports: Vec::new(),
             is_exposed: false,
+            has_empty_successor: false,
             // Dependents go first.
             needs: dependents.map(|(other, _)| other.clone()).collect(),
             weight: weights.get(id).copied().unwrap_or(1),

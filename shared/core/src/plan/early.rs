@@ -106,6 +106,7 @@ mod tests {
             provider: None,
             exports: Vec::new(),
             is_exposed: false,
+            has_empty_successor: false,
         }
     }
 

@@ -1,16 +1,38 @@
-//! Finds the steps of a plan that may destroy data.
+//! Finds the steps of a plan after which the app may no longer have its data.
 
 use super::companions::on_delete;
 use super::identity::names;
 use super::ownership::Remnant;
 use super::{Operation, Phase, Step};
-use crate::resource_types::{OnDelete, companion, holds_data};
+use crate::resource_types::{OnDelete, companion, holds_data, holds_data_of_app};
 use crate::schema;
 use crate::state::{Record, ResourceState};
 
+/// Whether the app may lose data by a step, because the step [destroys](destroys_data) or [abandons](abandons_data) it.
+pub fn loses_data(step: &Step) -> bool {
+    destroys_data(step) || abandons_data(step)
+}
+
+/// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
+pub fn abandons_data(step: &Step) -> bool {
+    if step.phase == Phase::CleanUp {
+        return step.has_empty_successor;
+    }
+
+    let is_store = step.before.as_ref().is_some_and(|state| holds_data_of_app(state.resource_type()));
+    is_store && step.removes() && step.retains() && step.restores.is_none()
+}
+
+/// Returns the resource with data that a step replaces because the template gives its logical id another type.
+pub fn retyped_store(step: &Step) -> Option<&ResourceState> {
+    let old = step.before.as_ref()?;
+    let is_retyped = step.operation == Operation::Replace && old.resource_type() != step.type_name;
+    (is_retyped && loses_data(step)).then_some(old)
+}
+
 /// Whether a step may delete a resource that holds data, or the data in it. A last snapshot counts as a loss, because nothing
 /// uses it.
-pub fn loses_data(step: &Step) -> bool {
+pub fn destroys_data(step: &Step) -> bool {
     if let Some((companion, state)) = companion(&step.type_name).zip(step.before.as_ref()) {
         let effect = on_delete(state);
         // A companion that gets another target gives up the old one, also if that was only attempted.
@@ -75,9 +97,9 @@ pub fn undoes_move(step: &Step, record: &Record) -> bool {
         return false;
     }
     if !schema::is_custom(state.resource_type()) {
-        return step.id == step.logical_id && state.arrival().is_some() && loses_data(step);
+        return step.id == step.logical_id && state.arrival().is_some() && destroys_data(step);
     }
-    if companion(state.resource_type()).is_some() && !loses_data(step) {
+    if companion(state.resource_type()).is_some() && !destroys_data(step) {
         return false;
     }
     let arrived = record.arrivals().filter_map(|id| record.resource(id));

@@ -179,6 +179,9 @@ pub struct Step {
     /// Whether the step may delete a resource that other stacks may hold (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
+    /// Whether a retained store leaves while its stage gets a new one of the same kind. Only the plan of the whole run knows that.
+    #[serde(skip)]
+    pub has_empty_successor: bool,
 }
 
 /// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.

@@ -507,6 +507,7 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
         provider: None,
         exports: Vec::new(),
         is_exposed: false,
+        has_empty_successor: false,
     }
 }
 

@@ -37,7 +37,14 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         readers.filter(|reader| reader.effect == ReaderEffect::Loses).map(outsiders::name_of).collect();
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
-        about("it may delete the data in", resources(plans, |resource| resource.loses_data)),
+        about(
+            "it may delete the data in",
+            resources(plans, |resource| resource.loses_data && !resource.is_retained()),
+        ),
+        about(
+            "it may put an empty store in the place of",
+            resources(plans, |resource| resource.loses_data && resource.is_retained()),
+        ),
         about("it may remove what these stacks read:", losers.iter().map(String::as_str).collect()),
         change_of_owner(plans),
         about("it ends the termination protection of", stacks(plans, StackView::ends_protection)),

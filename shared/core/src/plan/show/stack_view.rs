@@ -336,6 +336,11 @@ impl ResourceView {
         }
     }
 
+    /// Whether the resource stays in AWS when it leaves or is replaced.
+    pub(super) fn is_retained(&self) -> bool {
+        self.is(Operation::Retain) || self.policy.is_some_and(DeletionPolicy::retains)
+    }
+
     /// Whether the step ends the resource's time in the stack, or may do so.
     pub fn removes(&self) -> bool {
         self.may_replace

@@ -14,11 +14,14 @@ use crate::template::account_readers::READ_BY_OTHERS;
 /// How many names are listed before the rest is only counted.
 const NAMED: usize = 10;
 
-/// Returns the warning for a resource that may be replaced, or whose data is deleted.
+/// Returns the warning for a resource that may be replaced, or whose data the app loses.
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
     Some(match (resource.may_replace, resource.policy) {
+        (true, Some(Retain | RetainExceptOnCreate)) if resource.loses_data => {
+            "may be replaced by an empty one, the old one would stay in AWS"
+        }
         (true, Some(Retain | RetainExceptOnCreate)) => "may be replaced, the old one would stay in AWS",
         (true, Some(Snapshot)) => "may be replaced, data would be left only in a snapshot",
         (true, _) if !resource.loses_data => "may be replaced",
@@ -27,6 +30,9 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
             "the update is tried; if AWS wants a replacement, the deploy fails and keeps the resource"
         }
         (false, _) if !resource.loses_data => return None,
+        (false, _) if resource.is_retained() => {
+            "the app gets an empty one; the old one stays in AWS with its data"
+        }
         (false, Some(Snapshot)) => "its data is left only in a snapshot",
         (false, _) if is_custom(&resource.type_name) => "it deletes the data of another resource",
         (false, _) => "its data is lost",
@@ -39,7 +45,7 @@ pub(super) fn comeback(resource: &ResourceView) -> Option<String> {
         Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
         Some(id) => Some(format!("`{id}` returns")),
         None if resource.is_created_empty => Some("is created empty".to_owned()),
-        None => leaves_data_behind(resource)
+        None => (leaves_data_behind(resource) && !resource.loses_data)
             .then(|| "is created empty; the old one stays in AWS with its data".to_owned()),
     }
 }

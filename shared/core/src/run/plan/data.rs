@@ -6,10 +6,13 @@ use super::names::Names;
 use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::plan::companions::works_on;
+use crate::plan::identity::kind_of;
 use crate::plan::leftovers::release_command;
-use crate::plan::losses::{breaks_protection, is_left_to_aws, loses_data, undoes_move};
+use crate::plan::losses::{
+    abandons_data, breaks_protection, is_left_to_aws, loses_data, retyped_store, undoes_move,
+};
 use crate::plan::{Operation, Step};
-use crate::resource_types::{companion, holds_data_of_app};
+use crate::resource_types::companion;
 
 /// A step that may lose data which a guard protects.
 struct Loss<'p> {
@@ -24,6 +27,39 @@ impl Loss<'_> {
 
     fn name(&self) -> String {
         self.names().qualified(&self.step.logical_id)
+    }
+
+    fn message(&self) -> String {
+        let step = self.step;
+        let name = self.name();
+        let type_name = &step.type_name;
+        let is_destroy = self.stack.deployment().is_none();
+
+        if let Some(old) = retyped_store(step) {
+            let old_type = old.resource_type();
+            return format!(
+                "`{name}` changes its type from {old_type} to {type_name}, so it would be replaced by an empty one"
+            );
+        }
+        if abandons_data(step) {
+            return format!(
+                "the deploy may give the app an empty {type_name} in the place of `{name}`, whose data would only stay in AWS"
+            );
+        }
+        if !is_destroy && breaks_protection(step) {
+            return format!(
+                "the deploy may delete `{name}` ({type_name}), which its stack policy has protected"
+            );
+        }
+        if !loses_data(step) {
+            return format!("the handler of `{name}` may empty a resource that has moved");
+        }
+        if let Some(companion) = companion(type_name) {
+            return format!("the handler of `{name}` may delete data of its {}", companion.target_type);
+        }
+
+        let run = if is_destroy { "destroy" } else { "deploy" };
+        format!("the {run} may delete `{name}` ({type_name}) with its data")
     }
 }
 
@@ -59,31 +95,6 @@ impl RunPlan<'_> {
         losses.iter().map(|loss| self.refusal(loss, &flags)).collect()
     }
 
-    /// Names the retained stores that leave a stack while the run creates one of their type. No data is lost, but the app may
-    /// no longer see it.
-    pub(super) fn warnings_of_empty_twins(&self, stack: &StackPlan) -> Vec<String> {
-        let is_created = |type_name: &str| {
-            let mut steps = self.stacks.iter().flat_map(|stack| &stack.plan().applies);
-            steps.any(|step| step.operation == Operation::Create && step.type_name == type_name)
-        };
-        let has_twin = |step: &&Step| {
-            step.operation == Operation::Retain
-                && step.id == step.logical_id
-                && holds_data_of_app(&step.type_name)
-                && is_created(&step.type_name)
-        };
-        let warning = |step: &Step| {
-            format!(
-                "`{}` leaves the app with its data, and the new {} is empty; if `{}` was only renamed, deploy with `--moves auto` instead, \
-                 after `cdkdctl rollback` if it has left already",
-                step.identifier.as_deref().unwrap_or_default(),
-                step.type_name,
-                step.logical_id
-            )
-        };
-        stack.plan().deletes.iter().filter(has_twin).map(warning).collect()
-    }
-
     /// Returns the guarded losses that the input does not allow. With `guards_all`, the data of every stack
     /// counts as guarded.
     fn forbidden_losses(&self, guards_all: bool) -> Vec<Loss<'_>> {
@@ -106,8 +117,12 @@ impl RunPlan<'_> {
         // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
         // resources.
         let is_deploy = stack.deployment().is_some();
+        let is_rollback =
+            stack.deployment().is_some_and(|deployment| deployment.stack.restoration().is_some());
         let is_guarded = |step: &&Step| {
             guards_data && loses_data(step)
+                // CloudFormation refuses any change of a type, so nobody expects one to lose data.
+                || !is_rollback && retyped_store(step).is_some()
                 || is_deploy && (breaks_protection(step) || undoes_move(step, stack.record()))
         };
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
@@ -119,38 +134,41 @@ impl RunPlan<'_> {
         guarded.iter().filter(|step| !is_covered(step)).map(|step| Loss { stack, step }).collect()
     }
 
+    /// Returns the beginning of a hint, if there is a way to keep the data.
+    fn how_to_keep(&self, loss: &Loss<'_>) -> Option<String> {
+        let key = loss.stack.deployment()?.stack.key();
+        let step = loss.step;
+        let id = &step.logical_id;
+
+        if let Some(old) = retyped_store(step) {
+            if kind_of(old.resource_type()) != kind_of(&step.type_name) {
+                return Some("take the change of the type back, or ".to_owned());
+            }
+            return Some(format!(
+                "to keep it, run `cdkdctl release {stack} --resource {id}`, and then deploy with `--adopt {stack}:{id}={}`; otherwise ",
+                old.physical_id(),
+                stack = key.stack
+            ));
+        }
+        if let Some(leftover) = step.before.as_ref().filter(|state| state.failed_delete().is_some()) {
+            return Some(format!("leave it in AWS with `{}`, or ", release_command(key, leftover)));
+        }
+        if self.moves.offered.iter().any(|offer| offer.leaves(key) && offer.from.logical_id == *id) {
+            return Some("keep the resource with `--moves auto`, or ".to_owned());
+        }
+
+        let leaves = matches!(step.operation, Operation::Delete | Operation::Retain);
+        leaves.then(|| {
+            "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise ".to_owned()
+        })
+    }
+
     fn refusal(&self, loss: &Loss<'_>, flags: &str) -> Error {
         let key = loss.stack.key();
         let step = loss.step;
-        let name = loss.name();
-        let is_destroy = loss.stack.deployment().is_none();
-        let run = if is_destroy { "destroy" } else { "deploy" };
-        let message = match (loses_data(step), companion(&step.type_name)) {
-            _ if !is_destroy && breaks_protection(step) => {
-                format!(
-                    "the deploy may delete `{name}` ({}), which its stack policy has protected",
-                    step.type_name
-                )
-            }
-            (true, None) => format!("the {run} may delete `{name}` ({}) with its data", step.type_name),
-            (true, Some(companion)) => {
-                format!("the handler of `{name}` may delete data of its {}", companion.target_type)
-            }
-            (false, _) => format!("the handler of `{name}` may empty a resource that has moved"),
-        };
-        let mut offered = self.moves.offered.iter();
-        let keep = if offered.any(|offer| offer.leaves(key) && offer.from.logical_id == step.logical_id) {
-            "keep the resource with `--moves auto`, or "
-        } else if step.operation == Operation::Delete && !is_destroy {
-            "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise "
-        } else {
-            ""
-        };
-        let keep = match step.before.as_ref().filter(|state| !is_destroy && state.failed_delete().is_some()) {
-            Some(leftover) => format!("leave it in AWS with `{}`, or ", release_command(key, leftover)),
-            None => keep.to_owned(),
-        };
-        Error::new(Code::DataLossRefused, message)
+        let keep = self.how_to_keep(loss).unwrap_or_default();
+
+        Error::new(Code::DataLossRefused, loss.message())
             .hint(format!("{keep}allow the loss with `{flags}`"))
             .detail("stack", key.stack.as_str())
             .detail("region", key.region.as_str())

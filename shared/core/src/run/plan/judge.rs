@@ -171,11 +171,9 @@ impl Judge<'_> {
         }
         warnings.extend(plan.warning_of_dependents(stack, &self.edges));
         warnings.extend(regional_exports::warnings(stack.plan()));
-        if deployment.stack.restoration().is_none() {
-            warnings.extend(plan.warnings_of_empty_twins(stack));
-        }
-        // The views of a dry run have the readers already.
+        // The views of a dry run have these already.
         if !plan.is_dry_run() {
+            warnings.extend(stack.warnings_of_empty_successors());
             warnings.extend(plan.warnings_of_readers(stack, self.around));
         }
         PreparedStack {

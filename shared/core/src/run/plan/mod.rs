@@ -19,6 +19,7 @@ mod parameters;
 mod planner;
 mod readers;
 mod snapshots;
+mod successors;
 mod surroundings;
 #[cfg(test)]
 mod tests;
@@ -147,6 +148,7 @@ impl<'c> RunPlan<'c> {
             left_alone: BTreeMap::new(),
             keys,
         };
+        plan.mark_empty_successors();
         plan.refuse_uncertain_replacements();
         plan
     }

@@ -3,7 +3,7 @@
 use super::{Action, RunPlan, StackPlan, StackReason, Surroundings};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::plan::losses::loses_data;
+use crate::plan::losses::destroys_data;
 use crate::plan::{Operation, Recorded, Step};
 use crate::resource_types::holds_data;
 use crate::state::ResourceState;
@@ -30,10 +30,10 @@ impl StackPlan {
         };
         let mut steps: Vec<&Step> =
             self.plan().steps().filter(deletes).filter(|step| step.id == step.logical_id).collect();
-        if !self.reason().leaves() && !steps.iter().any(|step| loses_data(step)) {
+        if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
             return Vec::new();
         }
-        steps.sort_by_key(|step| !loses_data(step));
+        steps.sort_by_key(|step| !destroys_data(step));
         let doomed = |step: &Step| {
             let physical_id = Recorded(self.record()).reference(&step.logical_id).as_plain()?.to_owned();
             Some(DoomedResource { type_name: step.type_name.clone(), physical_id })

@@ -1,0 +1,97 @@
+//! An empty store in the place of a full one is a loss of data, also if the full one stays in AWS.
+
+#![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
+
+use cdkd_e2e::{Stack, World, setting, world};
+use cdkd_test_support::Json;
+use serde_json::{Value, json};
+
+use crate::approval::on_terminal;
+use crate::command::{Said, folder, run, text};
+use crate::lifecycle::resources::table;
+use crate::lifecycle::runs::roll_back;
+use crate::restored::retained;
+
+/// Returns a table, and a parameter that tells the app its name.
+fn resources(id: &str, table: &Value) -> Value {
+    json!({ id: table, "P": setting(&json!({ "Ref": id })) })
+}
+
+fn command(world: &World, stack: &str, resources: &Value, line: &str) -> Said {
+    let app = folder(world, stack, &Stack::with(stack, resources).into());
+    let mut arguments: Vec<&str> = line.split(' ').collect();
+    arguments.insert(1, text(&app));
+    run(world.aws.api(), &arguments)
+}
+
+/// Deploys a table as `Orders`, and puts an order into it.
+fn deploy_full_table(world: &World, stack: &str, table: &Value) {
+    world.deploy(Stack::with(stack, &resources("Orders", table)));
+    let order = json!({ "TableName": world.held(stack), "Item": { "id": { "S": "1" } } });
+    world.aws.api().json(Json::DynamoDb, "PutItem", &order).unwrap();
+}
+
+fn app_sees_order(world: &World, stack: &str) -> bool {
+    let scan = json!({ "TableName": world.held(stack) });
+    world.aws.api().json(Json::DynamoDb, "Scan", &scan).unwrap()["Count"] == 1
+}
+
+#[test]
+fn a_retained_table_gets_a_new_key_only_if_the_loss_is_allowed() {
+    let world = world();
+    deploy_full_table(&world, "NewKey", &retained(table("id")));
+    let changed = resources("Orders", &retained(table("other")));
+
+    command(&world, "NewKey", &changed, "plan").shows("! data loss");
+    command(&world, "NewKey", &changed, "deploy --refuse-data-loss")
+        .refuses("--allow-data-loss NewKey.Orders");
+    let (is_deployed, said) =
+        on_terminal(&world, &["deploy", text(&world.aws.folder().join("NewKey"))], "n\n");
+    assert!(!is_deployed && said.contains("empty store"), "{said}");
+    assert!(app_sees_order(&world, "NewKey"));
+
+    command(&world, "NewKey", &changed, "deploy --allow-data-loss NewKey.Orders").shows("deployed");
+    assert!(!app_sees_order(&world, "NewKey"));
+    run(world.aws.api(), &["rollback", "NewKey", "--yes", "--refuse-data-loss"]).shows("deployed");
+    assert!(app_sees_order(&world, "NewKey"));
+}
+
+#[test]
+fn a_retained_table_that_is_renamed_and_changed_is_a_loss_and_one_that_only_leaves_is_none() {
+    let world = world();
+    deploy_full_table(&world, "Twins", &retained(table("id")));
+    let mut changed = retained(table("id"));
+    changed["Properties"]["StreamSpecification"] = json!({ "StreamViewType": "KEYS_ONLY" });
+    let renamed = resources("Purchases", &changed);
+    let guarded = "deploy --moves auto --refuse-data-loss";
+
+    let said = command(&world, "Twins", &renamed, guarded).refuses("`--moves FILE`");
+    assert!(!said.contains("--moves auto"), "{said}");
+
+    // A failed deploy has retained the empty table, so the next plan creates none.
+    roll_back(&world, "Twins", renamed.clone());
+    command(&world, "Twins", &renamed, guarded).refuses("DataLossRefused");
+    assert!(app_sees_order(&world, "Twins"));
+
+    command(&world, "Twins", &json!({ "P": setting(&json!("none")) }), guarded).shows("deployed");
+}
+
+#[test]
+fn a_table_that_changes_its_type_is_kept_by_the_commands_in_the_hint() {
+    let world = world();
+    deploy_full_table(&world, "Retyped", &table("id"));
+    let mut global = table("id");
+    global["Type"] = json!("AWS::DynamoDB::GlobalTable");
+    global["Properties"]["Replicas"] = json!([{ "Region": "us-east-1" }]);
+    let changed = resources("Orders", &global);
+
+    let said = command(&world, "Retyped", &changed, "deploy --yes").refuses("changes its type");
+    assert!(app_sees_order(&world, "Retyped"));
+
+    let quoted = |beginning: &str| said.split('`').find(|part| part.starts_with(beginning)).unwrap();
+    let release: Vec<&str> = quoted("cdkdctl release").split(' ').skip(1).chain(["--yes"]).collect();
+    run(world.aws.api(), &release).shows("");
+    command(&world, "Retyped", &changed, &format!("deploy {}", quoted("--adopt"))).shows("deployed");
+    command(&world, "Retyped", &changed, "deploy --refuse-data-loss").shows("Retyped");
+    assert!(app_sees_order(&world, "Retyped"));
+}
