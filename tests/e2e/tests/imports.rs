@@ -71,3 +71,24 @@ fn a_failed_deploy_gives_an_imported_queue_its_own_timeout_back() {
     world.deploy(app("imported"));
     assert_eq!(timeout(), "5");
 }
+
+#[test]
+fn a_table_on_demand_that_is_imported_as_a_provisioned_one_gets_its_capacity() {
+    let world = world();
+    let api = world.aws.api();
+    let mut orders = table("id");
+    orders["Properties"]["TableName"] = json!("on-demand");
+    api.json(Json::DynamoDb, "CreateTable", &orders["Properties"]).unwrap();
+
+    orders["Properties"].as_object_mut().unwrap().remove("BillingMode").unwrap();
+    orders["Properties"]["ProvisionedThroughput"] =
+        json!({ "ReadCapacityUnits": 7, "WriteCapacityUnits": 3 });
+    let app = || Stack::with("Provisioned", &json!({ "Orders": orders }));
+    world.deploy_with(app(), json!({ "adopt": { "Provisioned": { "Orders": "on-demand" } } })).output();
+    world.deploy(app());
+
+    let found = api.table("on-demand").unwrap().unwrap();
+    assert_ne!(found["BillingModeSummary"]["BillingMode"], "PAY_PER_REQUEST");
+    assert_eq!(found["ProvisionedThroughput"]["ReadCapacityUnits"], 7);
+    assert_eq!(world.deploy(app()).word(), "unchanged");
+}

@@ -15,6 +15,7 @@ use crate::protocol::call::attributes;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
 use crate::references::remains::Address;
+use crate::resource_types::OnDemand;
 use crate::resource_types::{CFN_JSON, facts};
 use crate::run::documents::adoption::{ProbedAttributes, ProbedResource, warning_of_missing};
 use crate::run::steps::apply::Work;
@@ -100,7 +101,13 @@ impl Engine<'_> {
     fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
         let id = target.logical_id;
         let wanted = deployed(state);
-        let names = Vec::from_iter(unconfirmed_properties(&target.schema, &wanted, model));
+        let on_demand = OnDemand::find(target.type_name(), &wanted, model);
+
+        let mut names = unconfirmed_properties(&target.schema, &wanted, model);
+        if let Some(on_demand) = &on_demand {
+            names.extend([on_demand.mode_property, on_demand.capacity_property].map(str::to_owned));
+        }
+        let names = Vec::from_iter(names);
         if names.is_empty() {
             return Ok(());
         }
@@ -119,10 +126,15 @@ impl Engine<'_> {
             .iter()
             .filter(|name| model.get(name).is_some() || !target.schema.required.contains(name))
             .collect();
-        state.set_marked(&with_found_values(&target.body, model, &known), &target.placeholders);
+        let mut properties = with_found_values(&target.body, model, &known);
+        if let Some(on_demand) = on_demand {
+            on_demand.record_in(&mut properties);
+        }
+
+        state.set_marked(&properties, &target.placeholders);
         state.add_changed_by_hand(names.iter().map(String::as_str));
         let warning = format!(
-            "an import leaves `{id}` as it is; the next deploy sets its {}, which `cdkdctl rollback` does not undo",
+            "an import leaves `{id}` as it is; the next deploy sets its {}, which `cdkdctl rollback` does not undo; other settings that the app leaves out stay as they are",
             names.join(", ")
         );
         self.log.warn(id, warning);
