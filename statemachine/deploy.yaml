@@ -11,7 +11,7 @@ steps:
   payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input}
   Assign: {run: $response.run, stacks: $stacksOfLevels, phase: deploy, summaries: [], error: null,
     publish: [], publishOnly: $response.publishOnly, cloudFormationStacks: "[$response.cloudFormationStacks]", published: 0, skipped: 0,
-    applied: [], early: [], held: [], cleanedUp: [], watches: false, until: null}
+    applied: [], early: [], held: [], cleanedUp: [], watches: false, until: null, hasWaited: false}
   Output: {notices: $response.notices, warnings: $response.warnings, toolStacks: "[$response.toolStacks]"}
 - Anything to deploy?: The assembly, or what the input selects of it, may be empty
   choose:
@@ -36,6 +36,7 @@ steps:
   choose:
     $count($cloudFormationStacks) > 0: Survey resources
     $run.dryRun: Plan
+    $count($publish) > 0 and $waitsInLine: Join line
     $count($publish) > 0: Publish assets
     $publishOnly: Published assets
     $mayAllBeUnchanged: Check for changes
@@ -43,6 +44,11 @@ steps:
 - Plan: "Dry run: says what a deploy would do. No lock, nothing recorded"
   call: resolve
   end: $response.answer
+- Join line: Publishing may take minutes, in which a later run must not pass this one
+  call: save-state joinLine
+  payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
+  Assign: {hasWaited: $response.isBehind}
+  Output: {notices: $input.notices, warnings: $input.warnings}
 - Publish assets: Brings files and container images of the assembly to their storage before anything is locked; an asset
     that cannot be published stops only the stacks that need it
   call: publish-assets
@@ -86,14 +92,25 @@ steps:
 - on error: Abort all
 - Lock stacks: Takes lock and fence of every stack, or of none, and reads the records
   call: save-state begin
-  payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
+  payload: {run: $run, stacks: "[$stacks.ref]", started: $started, hasWaited: $hasWaited}
   Assign: {run: $response.run, stacks: $lockedStacks, causeLimit: $causeLimitFor($stacks), capacity: $capacityOfAccount,
     reviews: $response.reviews = true}
-  Output: {wait: $response.wait, recover: $response.recover}
+  Output: {wait: $response.wait, recover: $response.recover, selectsAgain: $response.selectsAgain = true}
 - May the run go on?:
   like: May the run go on?
-  choose: {$count($stacks) = 1 and $not($reviews): Deploy stacks}    # one stack alone is refused by its own `Resolve`
-- Wait in line
+  choose:
+    $input.selectsAgain: Select stacks again
+    $count($stacks) = 1 and $not($reviews): Deploy stacks    # one stack alone is refused by its own `Resolve`
+- Wait in line:
+  like: Wait in line
+  Assign: {hasWaited: true}
+- Select stacks again: The runs before this one may have changed what it has to prune or to follow; it keeps its place in line
+  call: read-assembly
+  payload: {execution: $execution.Id, name: $execution.Name, input: $execution.Input, waited: $run}
+  Assign: {run: "$isSameSelection ? $run : $response.run", stacks: "$isSameSelection ? $stacks : $stacksOfLevels", hasWaited: false}
+  Output: {isSame: $isSameSelection, notices: $response.notices, warnings: $response.warnings, toolStacks: []}
+- Is the selection the same?: Then its templates and assets are ready
+  choose: {$input.isSame: Lock stacks, else: "Anything to deploy?"}
 - Recover stacks
 - Did all recover?:
   like: Did all recover?

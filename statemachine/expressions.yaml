@@ -11,6 +11,11 @@ execution: $states.context.Execution
 # When the execution was started, in milliseconds since 1970.
 started: $toMillis($states.context.Execution.StartTime)
 
+# Whether a deploy waits for its stacks if other runs have them.
+waitsInLine: ($type($execution.Input.options.lockWaitSeconds) = 'number' and $execution.Input.options.lockWaitSeconds != 0 and $not($publishOnly))
+# Whether `read-assembly` has written the same document as before.
+isSameSelection: ($lookup($response.run.documents, 'assembly.json') = $lookup($run.documents, 'assembly.json'))
+
 # ---- Stacks
 
 # Whether a document has the stacks of the run. `$stacks` is empty then, and the stacks get their turns in waves.

@@ -122,6 +122,7 @@ fn every_failure_under_the_lock_is_aborted() {
         "Convert records",
         "Rewrite templates",
         "Plan",
+        "Join line",
         "Publish assets",
         "Check for changes",
         "Survey resources",

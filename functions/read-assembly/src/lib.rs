@@ -8,6 +8,7 @@ mod check;
 mod configs;
 mod followers;
 mod former;
+mod in_turn;
 mod leaving;
 mod macros;
 mod members;
@@ -53,6 +54,7 @@ use serde_json::Value;
 
 use crate::adopt::Adoption;
 use crate::configs::Sources;
+use crate::in_turn::EarlierSelection;
 use crate::members::Members;
 use crate::rollback::Rollback;
 use crate::source::StoredAssembly;
@@ -65,6 +67,8 @@ struct Payload {
     execution: String,
     name: String,
     input: Value,
+    /// The run, if it has waited in line since it has first selected its stacks.
+    waited: Option<Run>,
 }
 
 /// See `docs/contracts.md` for payload and response.
@@ -83,6 +87,17 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         dry_run: input.options.dry_run,
         ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
     });
+
+    let earlier = match payload.waited {
+        Some(waited) => Some(EarlierSelection::read(&invocation, waited).await?),
+        None => None,
+    };
+    if let Some(earlier) = &earlier
+        && earlier.is_final(&invocation, &input).await?
+    {
+        return respond(&Response::without_stacks(earlier.run.clone(), Vec::new(), Vec::new()));
+    }
+
     let mut members = Members::new();
     let mut adoption = Adoption::default();
     let mut rollback = None;
@@ -129,6 +144,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             // stacks.
             if rollback_to == PREVIOUS {
                 given["stacks"] = found.names.clone().into();
+                earlier.map_or(Ok(()), |earlier| earlier.check_last_deploy(&found.point))?;
             }
             given["rollbackTo"] = found.point.name().into();
             rollback = Some(found);

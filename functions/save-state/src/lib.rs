@@ -2,6 +2,7 @@
 //!
 //! | action | does |
 //! |---|---|
+//! | `joinLine` | gives a deploy its place in line before it publishes its assets |
 //! | `begin` | locks the stacks and reads their records: all or none; or says how long the run has to wait |
 //! | `move` | gives resources their new logical ids and stacks in the records |
 //! | `wave` | returns the stacks of a large run that have their turn next |
@@ -35,12 +36,14 @@ use cdkd_aws::edge::large_runs::{next_wave, with_wave_queue};
 use cdkd_aws::edge::{parse_payload, respond};
 use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
+use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::ending::{abort, finish, notify};
+use crate::locking::line::Line;
 use crate::locking::{begin, early, turn, unlock};
 use crate::saving::{commit, convert, moves, stage, watch};
 use crate::scheduled::sweep;
@@ -51,6 +54,11 @@ const AT_ONCE: usize = 40;
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "camelCase")]
 enum Payload {
+    JoinLine {
+        run: Run,
+        stacks: Vec<StackRef>,
+        started: i64,
+    },
     Begin(begin::Payload),
     Move {
         run: Run,
@@ -111,9 +119,15 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of begin, move, wave, wait, signal, awaitConsumers, signalProducers, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let hint = "`action` is one of joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let response = match payload {
+        Payload::JoinLine { run, stacks, started } => {
+            let line =
+                Line::read(&invocation, Position { started, execution: run.execution.clone() }).await?;
+            let is_behind = line.join(&invocation, &run, stacks.iter().map(StackRef::key).collect()).await?;
+            Ok(serde_json::json!({ "isBehind": is_behind }))
+        }
         Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
         Payload::Move { run, stacks } => {
             Box::pin(moves::make(&invocation, &run, &stacks)).await?;

@@ -36,13 +36,25 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::each;
-use crate::locking::line::{Attempt, Line, give_back, holds_any, lock_refusal};
+use crate::locking::line::{Attempt, Line, give_back, holds_any, lock_refusal, with_person};
 
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Payload {
-    Deploy { run: Run, stacks: Vec<StackRef>, started: i64 },
-    Destroy { execution: String, name: String, input: Value, started: i64 },
+    Deploy {
+        run: Run,
+        stacks: Vec<StackRef>,
+        started: i64,
+        /// Whether other runs have had their turn since this one has selected its stacks.
+        #[serde(default, rename = "hasWaited")]
+        has_waited: bool,
+    },
+    Destroy {
+        execution: String,
+        name: String,
+        input: Value,
+        started: i64,
+    },
 }
 
 #[derive(Serialize)]
@@ -61,6 +73,9 @@ pub(crate) struct BeginResponse {
     /// If this is not 0, no stack is locked, because the run has to wait for others. `begin` is invoked again after so many
     /// seconds.
     wait: u32,
+    /// Whether the turn of the run has come, and it has to select its stacks again before it locks them.
+    #[serde(rename = "selectsAgain", skip_serializing_if = "std::ops::Not::not")]
+    selects_again: bool,
     /// How many stacks the account has room for at once, if that is a limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<u64>,
@@ -90,12 +105,13 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
 
 async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
     match payload {
-        Payload::Deploy { run, stacks, started } => {
+        Payload::Deploy { run, stacks, started, has_waited } => {
             let documents = invocation.runs.documents(&run);
             let line = Line::read(invocation, Position { started, execution: run.execution.clone() });
             let (config, line) = futures::join!(documents.read::<RunConfig>(), line);
             let config = config?;
-            let line = line?;
+            let mut line = line?;
+            line.has_stale_selection = has_waited;
             let timeout = config.deploy()?.options.lock_timeout;
             let ids = config.deploy()?.stacks.iter().filter_map(|stack| {
                 let adopted = stack.adopted.as_ref()?;
@@ -106,6 +122,12 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             let begun = match begin_all(invocation, &run, keys, &ids, timeout, &line).await? {
                 Attempt::Locked(begun) => begun,
                 Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
+                Attempt::SelectsAgain => {
+                    return Ok(BeginResponse {
+                        selects_again: true,
+                        ..BeginResponse::unlocked(run, stacks, None, 0)
+                    });
+                }
             };
             let order = uses(invocation, &begun).await.and(config.deploy()?.emptied_stacks(config.order()));
             let leaving = config.deploy()?.leaving_stacks();
@@ -126,7 +148,16 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
                 StackResponse { r#ref: one.stack, rank: Some(rank), users: Some(users) }
             };
             let stacks = begun.into_iter().map(stack).collect();
-            Ok(BeginResponse { run, stacks, levels: None, recover, reviews, wait: 0, capacity: None })
+            Ok(BeginResponse {
+                run,
+                stacks,
+                levels: None,
+                recover,
+                reviews,
+                wait: 0,
+                selects_again: false,
+                capacity: None,
+            })
         }
         Payload::Destroy { execution, name, input, started } => {
             let input = DestroyInput::parse(&input)?;
@@ -145,14 +176,18 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             let (run, config) = written?;
             let line = line?;
             let stacks = config.stacks();
-            let begun =
-                match begin_all(invocation, &run, stacks.clone(), &BTreeMap::new(), timeout, &line).await? {
-                    Attempt::Locked(begun) => begun,
-                    Attempt::Waits { seconds } => {
-                        let stacks = stacks.iter().map(StackRef::from).collect();
-                        return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
-                    }
-                };
+            let begun = match begin_all(invocation, &run, stacks.clone(), &BTreeMap::new(), timeout, &line)
+                .await?
+            {
+                Attempt::Locked(begun) => begun,
+                Attempt::Waits { seconds } => {
+                    let stacks = stacks.iter().map(StackRef::from).collect();
+                    return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
+                }
+                Attempt::SelectsAgain => {
+                    return Err(Error::new(Code::InternalError, "a destroy has just selected its stacks"));
+                }
+            };
             let recover = begun.iter().any(|one| one.recover);
             let stacks = begun.into_iter().map(|one| StackResponse::new(one.stack)).collect();
             Ok(BeginResponse {
@@ -162,6 +197,7 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
                 recover,
                 reviews: false,
                 wait: 0,
+                selects_again: false,
                 capacity: None,
             })
         }
@@ -172,7 +208,16 @@ impl BeginResponse {
     /// Creates the response for a run that holds no lock, because it has to wait or is a dry run.
     fn unlocked(run: Run, stacks: Vec<StackRef>, levels: Option<Vec<Vec<StackOfLevel>>>, wait: u32) -> Self {
         let stacks = stacks.into_iter().map(StackResponse::new).collect();
-        Self { run, stacks, levels, recover: false, reviews: false, wait, capacity: None }
+        Self {
+            run,
+            stacks,
+            levels,
+            recover: false,
+            reviews: false,
+            wait,
+            selects_again: false,
+            capacity: None,
+        }
     }
 }
 
@@ -207,6 +252,7 @@ async fn begin_all(
     let held = match line.take_turn(invocation, run, keys, timeout).await? {
         Attempt::Locked(held) => held,
         Attempt::Waits { seconds } => return Ok(Attempt::Waits { seconds }),
+        Attempt::SelectsAgain => return Ok(Attempt::SelectsAgain),
     };
     // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
     // invocation would have to wait for it.
@@ -330,9 +376,10 @@ async fn write_run_documents(
     }
     if run.dry_run {
         let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
-        for locked in locks.iter().flatten() {
+        for locked in locks.into_iter().flatten() {
+            let locked = with_person(invocation, locked).await;
             if input.lock_wait_seconds == 0 {
-                refusals.push(Cause::from(locked));
+                refusals.push(Cause::from(&locked));
             } else {
                 warnings.push(format!("a destroy would wait in line: {}", locked.message()));
             }

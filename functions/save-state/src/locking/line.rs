@@ -11,7 +11,7 @@ use cdkd_aws::store::stack::{Taken, lock_owner, take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings, system};
 use cdkd_core::input::options::LockTimeout;
 use cdkd_core::name::RecordKey;
-use cdkd_core::run::queue::line::{Position, Turn, WaitingRun, decide};
+use cdkd_core::run::queue::line::{Position, Turn, WaitNotice, WaitingRun, decide};
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::state::lock::{self, Decision, Liveness};
 use cdkd_core::{Code, Error, Result, format};
@@ -28,6 +28,8 @@ pub(crate) enum Attempt<T> {
     Waits {
         seconds: u32,
     },
+    /// It is the run's turn, but the runs before it may have changed which stacks it needs. It holds no lock, and keeps its place.
+    SelectsAgain,
 }
 
 /// The runs that wait, as far as they matter to one run.
@@ -36,8 +38,11 @@ pub(crate) struct Line {
     place: Position,
     /// The document of this run, if it is in line.
     own: Option<WaitingRun>,
+    own_etag: Option<String>,
     /// The documents of the runs that were started before it, with their `ETag`s.
     before: Vec<(String, WaitingRun)>,
+    /// Whether the run has selected its stacks while other runs had them, or stood before it.
+    pub has_stale_selection: bool,
 }
 
 impl Line {
@@ -51,18 +56,35 @@ impl Line {
         let read = each(&places, |other| async move {
             store.get(&settings.state_bucket, &other.key(&settings.prefix)).await
         });
-        let mut line = Self { place, own: None, before: Vec::new() };
+        let mut line =
+            Self { place, own: None, own_etag: None, before: Vec::new(), has_stale_selection: false };
         for object in read.await {
             let Some(object) = object? else { continue };
             // A document that cannot be read may be one of a newer version. It only costs that run its place.
             let Ok(run) = format::read::<WaitingRun>(&object.body) else { continue };
             if run.place == line.place {
                 line.own = Some(run);
+                line.own_etag = Some(object.etag);
             } else {
                 line.before.push((object.etag, run));
             }
         }
         Ok(line)
+    }
+
+    /// Gives a deploy its place before it publishes its assets, so that a later one with fewer assets cannot pass it. Returns whether
+    /// other runs have its stacks, or stand before it.
+    pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
+        let now = settings::now();
+        let own = WaitingRun::while_publishing(self.place.clone(), stacks, now);
+        if self.own.is_none() {
+            write(invocation, &own, Condition::Always).await?;
+        }
+
+        if self.before.iter().any(|(_, other)| own.is_behind(other, now)) {
+            return Ok(true);
+        }
+        Ok(first_lock_refusal(invocation, run, &own.stacks).await?.is_some())
     }
 
     /// Locks all stacks if it is this run's turn and they are free. Otherwise the run stands in line, if it
@@ -79,8 +101,7 @@ impl Line {
     ) -> Result<Attempt<Held>> {
         let new = WaitingRun::new(self.place.clone(), run.operation, stacks, timeout, settings::now());
         let own = match &self.own {
-            // The stacks of a destroy are looked up each time.
-            Some(earlier) => WaitingRun { stacks: new.stacks, ..earlier.clone() },
+            Some(earlier) => new.continuing(earlier),
             None => new,
         };
         let mut before: Vec<WaitingRun> = self.before.iter().map(|(_, other)| other.clone()).collect();
@@ -101,6 +122,13 @@ impl Line {
                     }
                     asked.insert(other, liveness);
                 }
+                Turn::TakeLocks if self.has_stale_selection => {
+                    locked = first_lock_refusal(invocation, run, &own.stacks).await?;
+                    if locked.is_none() {
+                        self.supersede(invocation, &own).await?;
+                        return Ok(Attempt::SelectsAgain);
+                    }
+                }
                 Turn::TakeLocks => match lock_all(invocation, run, own.stacks.clone()).await {
                     Err(error) if error.code() == Code::StackLocked => locked = Some(error),
                     Err(error) => return Err(error),
@@ -112,26 +140,46 @@ impl Line {
                         return Ok(Attempt::Locked(held));
                     }
                 },
-                Turn::Wait { seconds } => {
-                    if self.own.as_ref() != Some(&own) {
-                        write(invocation, &own, Condition::Always).await?;
-                    }
-                    self.supersede(invocation, &own).await?;
+                Turn::Wait { seconds, reason } => {
+                    self.wait(invocation, run, own, reason).await?;
                     return Ok(Attempt::Waits { seconds });
                 }
-                Turn::End(error) => return Err(error),
+                Turn::End(error) => return Err(with_person(invocation, error).await),
             }
         }
+    }
+
+    /// Keeps the run in line, and says for whom it waits whenever that changes.
+    async fn wait(
+        &self,
+        invocation: &Invocation,
+        run: &Run,
+        mut own: WaitingRun,
+        reason: Error,
+    ) -> Result<()> {
+        own.waits_for = holder(&reason).map(str::to_owned);
+
+        if self.own.as_ref() != Some(&own) {
+            // A newer run may just have noted in the document that it replaces this one. That must not be overwritten.
+            let condition = self.own_etag.as_deref().map_or(Condition::Always, Condition::Matches);
+            write(invocation, &own, condition).await?;
+
+            let reason = with_person(invocation, reason).await.message().to_owned();
+            invocation
+                .runs
+                .documents(run)
+                .write(&WaitNotice { execution: run.execution.clone(), reason })
+                .await?;
+        }
+        self.supersede(invocation, &own).await
     }
 
     /// Tells the runs that this one replaces. Their documents say so, because this run may be through before
     /// they look again.
     async fn supersede(&self, invocation: &Invocation, own: &WaitingRun) -> Result<()> {
         let replaced: Vec<_> = self.before.iter().filter(|(_, other)| own.replaces(other)).collect();
-        let writes = each(&replaced, |(etag, other)| async move {
-            let superseded_by = Some(own.place.execution.clone());
-            // If the document has changed, the run has got its stacks or has ended.
-            write(invocation, &WaitingRun { superseded_by, ..other.clone() }, Condition::Matches(etag)).await
+        let writes = each(&replaced, |(etag, other)| {
+            mark_superseded(invocation, other.clone(), etag.clone(), &own.place)
         });
         all_of(writes.await)
     }
@@ -140,6 +188,44 @@ impl Line {
     pub async fn leave(&self, invocation: &Invocation) -> Result<()> {
         if self.own.is_some() { remove(invocation, &self.place).await } else { Ok(()) }
     }
+}
+
+/// Notes in the document of a waiting run that a newer one replaces it, unless it has left the line.
+async fn mark_superseded(
+    invocation: &Invocation,
+    mut waiting: WaitingRun,
+    mut etag: String,
+    by: &Position,
+) -> Result<()> {
+    let settings = &invocation.settings;
+    let store = &invocation.aws.store;
+    let key = waiting.place.key(&settings.prefix);
+
+    // The run may have written its document anew, so the mark counts only once it has been read back.
+    while waiting.superseded_by.is_none() {
+        waiting.superseded_by = Some(by.execution.clone());
+        write(invocation, &waiting, Condition::Matches(&etag)).await?;
+
+        let Some(object) = store.get(&settings.state_bucket, &key).await? else { break };
+        let Ok(found) = format::read(&object.body) else { break };
+        waiting = found;
+        etag = object.etag;
+    }
+    Ok(())
+}
+
+/// Returns the execution or the tool that a `StackLocked` names.
+fn holder(refusal: &Error) -> Option<&str> {
+    refusal.details().get("holder")?.as_str()
+}
+
+/// Adds to a `StackLocked` who has started the run that is in the way.
+pub(crate) async fn with_person(invocation: &Invocation, refusal: Error) -> Error {
+    let Some(other) = holder(&refusal).and_then(Run::of_execution) else { return refusal };
+    let claims = invocation.aws.executions.claims(&other.execution).await.unwrap_or_default();
+
+    let message = format!("{}. The other run is `{}`{}", refusal.message(), other.name, claims.as_suffix());
+    refusal.with_message(message).detail("run", other.name).detail("startedBy", claims.started_by)
 }
 
 /// Returns the places of all waiting runs, in their order.
@@ -209,6 +295,15 @@ pub(crate) async fn lock_refusal(
         Decision::Refuse(error) if !is_soon_free(&error) => Some(error),
         _ => None,
     })
+}
+
+async fn first_lock_refusal(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[RecordKey],
+) -> Result<Option<Error>> {
+    let refusals = Error::collect(each(stacks, |key| lock_refusal(invocation, run, key)).await)?;
+    Ok(refusals.into_iter().flatten().next())
 }
 
 /// Whether a lock was refused because of a run that holds it only for a moment.

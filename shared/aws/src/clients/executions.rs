@@ -2,6 +2,7 @@
 
 use aws_config::SdkConfig;
 use cdkd_core::Result;
+use cdkd_core::assembly::input::Claims;
 use cdkd_core::name::Region;
 use cdkd_core::run::reports::notice::EndedExecution;
 use cdkd_core::state::lock::Liveness;
@@ -37,6 +38,12 @@ impl Executions {
     /// Fails as [`Self::liveness`].
     pub async fn ended(&self, arn: &str) -> Result<Option<EndedExecution>> {
         Ok(self.describe(arn).await?.filter(|execution| is_end(&execution.status)))
+    }
+
+    /// Returns who has started an execution, if Step Functions tells.
+    pub async fn claims(&self, arn: &str) -> Option<Claims> {
+        let input = self.describe(arn).await.ok()??.input?;
+        Some(Claims::of(&input.parse().ok()?))
     }
 
     /// Starts the execution that will have this ARN. It does no harm if that has been started before.

@@ -9,14 +9,15 @@ use cdkd_core::Code;
 use cdkd_core::error::Cause;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::plan::show::{Remarks, StackView, report_in};
-use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackOfLevel;
+use cdkd_core::run::queue::line::WaitNotice;
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::run::reports::progress::Progress;
 use cdkd_core::run::reports::result::{OutputView, PlanView, ResultView, view};
 use cdkd_core::run::steps::apply::{DoneStep, Work};
 use cdkd_core::run::steps::finish::StackResult;
 use cdkd_core::run::steps::prepare::Prepared;
+use cdkd_core::run::{Document as _, Run};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -31,6 +32,8 @@ use crate::terminal::{Color, Terminal, span, table};
 const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
 /// The shortest time between two reads of the progress.
 const PROGRESS: Duration = Duration::from_millis(500);
+/// A run that shows no progress after this time may be waiting in line.
+const USUAL_START: Duration = Duration::from_secs(2);
 /// From how many earlier runs the duration of this one is estimated.
 const EARLIER: i32 = 5;
 /// How many resources in progress are shown. The others are counted.
@@ -171,6 +174,9 @@ pub async fn follow_with(
             }
             // Without the right to read the progress, the run is followed all the same.
             let found = progress(client, &folder, &mut work).await.unwrap_or_default();
+            if found.is_empty() && began.elapsed() > USUAL_START {
+                work.note_wait(client, &folder).await;
+            }
             for note in work.notes.drain(..) {
                 terminal.note(&note);
             }
@@ -366,6 +372,8 @@ struct RunView {
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
     constructs: Constructs,
+    /// What was printed last about the run that this one waits for.
+    waits_for: Option<WaitNotice>,
     /// The stacks whose plans were read for the construct paths of deleted resources.
     read_plans: BTreeSet<String>,
     /// The steps that were printed, as stack, logical id and start.
@@ -375,6 +383,19 @@ struct RunView {
 }
 
 impl RunView {
+    /// Says for whom the run waits in line, if that is news.
+    async fn note_wait(&mut self, client: &Client, folder: &str) {
+        let Ok(Some(document)) = client.document(&format!("{folder}/{}", WaitNotice::NAME)).await else {
+            return;
+        };
+        let Ok(notice) = WaitNotice::decode(&document) else { return };
+
+        if self.waits_for.as_ref() != Some(&notice) {
+            self.notes.push(format!("waiting in line: {}", notice.reason));
+            self.waits_for = Some(notice);
+        }
+    }
+
     /// Reads the construct paths of deleted resources from the plan of their stack. A plan is large, so it is read only if a path
     /// is missing, and only once.
     async fn name_deleted(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {

@@ -21,6 +21,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::input::{Form, forms, selection};
 use crate::json::scalar;
 use crate::name::{LogicalId, Region, StackName};
+use crate::text::one_line;
 
 /// The input of `cdkd-deploy`, once it is checked. A field that needs no parsing is declared only in [`StartDeploy`], and is read through
 /// this type.
@@ -63,10 +64,22 @@ impl Claims {
     const LONGEST: usize = 200;
 
     /// Takes them from the input itself, because `startedBy` may have any type.
-    fn of(input: &Value) -> Self {
+    pub fn of(input: &Value) -> Self {
         let text =
             |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
         Self { started_by: text("startedBy"), commit: text("commit") }
+    }
+
+    /// Returns the words that follow the name of a run, such as `, by dana, commit 4f1c0a9`. They are empty if nothing is known.
+    pub fn as_suffix(&self) -> String {
+        let mut suffix = String::new();
+        for (label, claim) in [(", by ", &self.started_by), (", commit ", &self.commit)] {
+            if !claim.is_empty() {
+                suffix.push_str(label);
+                suffix.push_str(&one_line(claim));
+            }
+        }
+        suffix
     }
 }
 

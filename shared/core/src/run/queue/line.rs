@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error};
 use crate::format::Format;
-use crate::input::options::LockTimeout;
+use crate::input::options::{LONGEST_WAIT, LockTimeout};
 use crate::name::RecordKey;
-use crate::run::RunOperation;
+use crate::run::{RunOperation, document};
 use crate::state::lock::Liveness;
 use crate::text::format_time;
 
@@ -68,7 +68,22 @@ pub struct WaitingRun {
     /// The ARN of the execution that replaces this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded_by: Option<String>,
+    /// Whether the run still publishes its assets. It has its place already, but its time to wait has not begun.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_publishing: bool,
+    /// The execution or the tool that its [`WaitNotice`] names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
 }
+
+/// The document `waiting.json`, which tells whoever follows a run why it does not begin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitNotice {
+    pub execution: String,
+    pub reason: String,
+}
+
+document!(WaitNotice, "waiting.json", execution);
 
 /// What a run does next to get its stacks.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,8 +92,8 @@ pub enum Turn {
     TakeLocks,
     /// Ask Step Functions whether this execution still runs, and decide again.
     Ask(Position),
-    /// Pause, and poll again.
-    Wait { seconds: u32 },
+    /// Pause, and poll again. `reason` says who has the stacks, or stands before the run.
+    Wait { seconds: u32, reason: Error },
     /// The run ends with `StackLocked` or `Superseded`.
     End(Error),
 }
@@ -98,7 +113,33 @@ impl WaitingRun {
     ) -> Self {
         let until = now + i64::from(timeout.lock_wait_seconds) * 1000;
         let supersede = timeout.supersede;
-        Self { place, operation, stacks, since: now, until, supersede, superseded_by: None }
+        Self {
+            place,
+            operation,
+            stacks,
+            since: now,
+            until,
+            supersede,
+            superseded_by: None,
+            is_publishing: false,
+            waits_for: None,
+        }
+    }
+
+    /// Creates the document of a deploy that has yet to publish its assets. It replaces no other run, because that may still fail.
+    pub fn while_publishing(place: Position, stacks: Vec<RecordKey>, now: i64) -> Self {
+        let timeout = LockTimeout { lock_wait_seconds: LONGEST_WAIT, supersede: false };
+        Self { is_publishing: true, ..Self::new(place, RunOperation::Deploy, stacks, timeout, now) }
+    }
+
+    /// Returns this new document with what an earlier one of the same run has settled. The stacks are looked up each time.
+    #[must_use]
+    pub fn continuing(self, earlier: &Self) -> Self {
+        if earlier.is_publishing {
+            Self { superseded_by: earlier.superseded_by.clone(), ..self }
+        } else {
+            Self { stacks: self.stacks, ..earlier.clone() }
+        }
     }
 
     /// Returns a stack that both runs want.
@@ -117,7 +158,7 @@ impl WaitingRun {
     }
 
     /// Whether this run has to wait for another one, if that one still runs.
-    fn is_behind(&self, other: &Self, now: i64) -> bool {
+    pub fn is_behind(&self, other: &Self, now: i64) -> bool {
         other.place < self.place
             && self.common_stack(other).is_some()
             && other.superseded_by.is_none()
@@ -205,7 +246,7 @@ pub fn decide(
     if now >= own.until {
         return Turn::End(own.out_of_time(&reason));
     }
-    Turn::Wait { seconds: own.pause(first.is_none(), now) }
+    Turn::Wait { seconds: own.pause(first.is_none(), now), reason }
 }
 
 #[cfg(test)]
@@ -240,7 +281,7 @@ mod tests {
         loop {
             match decide(own, others, &asked, locked, NOW) {
                 Turn::TakeLocks => return "take locks".into(),
-                Turn::Wait { seconds } => return format!("wait {seconds}"),
+                Turn::Wait { seconds, .. } => return format!("wait {seconds}"),
                 Turn::End(error) => return format!("{}: {}", error.code().name(), error.message()),
                 Turn::Ask(place) => {
                     let is_over = ended.contains(&place.execution.as_str());

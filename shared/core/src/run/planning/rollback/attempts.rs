@@ -11,7 +11,7 @@ use crate::revision::log::{Log, LoggedRun, RollbackPoint};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
-use crate::text::{format_time, one_line};
+use crate::text::format_time;
 
 /// Reads what the listing of the [`Log`] does not tell.
 pub trait LogReader {
@@ -176,12 +176,12 @@ impl<'l> Attempts<'l> {
     pub fn notices(&self) -> Vec<String> {
         let notice = |(position, (run, summary)): (usize, &ReadRun<'_>)| {
             let noun = if position == 0 { "run" } else { "incomplete run" };
-            let mut parts = vec![format!("this undoes the {noun} `{}` of {}", run.name, format_time(run.at))];
-
-            for (label, claim) in [("by", &summary.claims.started_by), ("commit", &summary.claims.commit)] {
-                parts.extend((!claim.is_empty()).then(|| format!("{label} {}", one_line(claim))));
-            }
-            parts.join(", ")
+            format!(
+                "this undoes the {noun} `{}` of {}{}",
+                run.name,
+                format_time(run.at),
+                summary.claims.as_suffix()
+            )
         };
         self.all().enumerate().map(notice).collect()
     }
