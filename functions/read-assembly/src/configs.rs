@@ -53,7 +53,11 @@ impl Sources<'_> {
             depends_on: stack.depends_on.clone(),
             adopted: self.adoption.stacks.get(&key).cloned(),
             stage: stack.stage.clone(),
-            unnamed_stage: if self.input.options.dry_run { stack.unnamed_stage.clone() } else { None },
+            unnamed_stage: if self.input.options.dry_run || self.input.stop_to_ask {
+                stack.unnamed_stage.clone()
+            } else {
+                None
+            },
             do_not_refactor: stack.do_not_refactor.clone(),
             ..StackConfig::new(&key)
         };

@@ -204,6 +204,12 @@ impl Client {
         Ok(definition["States"]["Plan destroy"].is_object())
     }
 
+    /// Whether the installation is known to obey approvals, moves and refusals of data loss. An earlier one would ignore these with
+    /// a warning. They came together with `cdkd-plan`.
+    pub async fn obeys_guards(&self) -> bool {
+        self.definition(PLAN).await.is_ok()
+    }
+
     /// Whether the installation is known to read the parts of an assembly.
     pub(crate) async fn reads_parts(&self) -> bool {
         self.definition(PLAN)

@@ -22,12 +22,12 @@ fn parameter(name: &str, value: &str) -> Stack {
     Stack::with(name, &json!({ "P": { "Type": "AWS::SSM::Parameter", "Properties": properties } }))
 }
 
-fn lock_key(stack: &str) -> String {
+pub(crate) fn lock_key(stack: &str) -> String {
     format!("cdkd/{stack}/us-east-1/lock.json")
 }
 
 /// Locks a stack for half an hour, for an execution or for another tool. Returns the lock.
-fn lock(world: &World, stack: &str, execution: Option<&str>, nonce: &str) -> Vec<u8> {
+pub(crate) fn lock(world: &World, stack: &str, execution: Option<&str>, nonce: &str) -> Vec<u8> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let now = u64::try_from(now).unwrap();
     let mut lock = json!({
@@ -48,7 +48,7 @@ fn ended(world: &World) -> String {
 }
 
 /// Returns the executions that wait for their stacks, in their order.
-fn in_line(world: &World) -> Vec<String> {
+pub(crate) fn in_line(world: &World) -> Vec<String> {
     let places = world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-line/cdkd/").unwrap();
     let execution = |place: &String| place.rsplit('/').next()?.strip_suffix(".json").map(str::to_owned);
     places.iter().map(|place| execution(place).unwrap()).collect()

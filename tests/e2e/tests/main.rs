@@ -48,6 +48,7 @@ mod leaks;
 mod leaving;
 mod lenient;
 mod lifecycle;
+mod line;
 mod local;
 mod locks;
 mod macros;

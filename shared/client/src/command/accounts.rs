@@ -118,6 +118,30 @@ impl Installations {
         Ok(merge(runs.iter().map(|run| &run.account), results, id.as_deref()))
     }
 
+    /// Deploys each account as soon as those that it needs have succeeded. Each run is planned and judged in its own turn.
+    pub async fn deploy_guarded(
+        &self,
+        runs: &[AccountRun],
+        input: &DeployRequest,
+        upload: &Upload,
+        terminal: &Terminal,
+    ) -> Result<Ended> {
+        let start = |run: &AccountRun, _: &Results| {
+            let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
+            let account = run.account.clone();
+            let terminal = terminal.of_account(account.as_str());
+            async move {
+                let client = self.client(&account)?;
+                input.start.assembly = Some(upload.send(client, false, &terminal).await?);
+                follow(client, &client.start(Machine::Deploy, &json!(input)).await?, &terminal).await
+            }
+        };
+
+        let results =
+            in_order(runs, |run| (&run.account, &run.needs), start, |ended| ended.error.is_none()).await?;
+        Ok(merge(runs.iter().map(|run| &run.account), results, None))
+    }
+
     /// Deploys each plan as soon as those that it needs have succeeded.
     pub async fn deploy(
         &self,

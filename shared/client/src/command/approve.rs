@@ -1,9 +1,10 @@
-//! Has the plan of a deploy approved, and deploys exactly that plan.
+//! Has a deploy approved. A plan that a person has confirmed is deployed exactly. What nobody has to confirm is planned and judged by the
+//! run itself, under its locks, so that a command never has to join the line a second time.
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::error::Cause;
-use cdkd_core::input::execution::StartDeploy;
+use cdkd_core::input::execution::{DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss};
 use cdkd_core::plan::show::approval;
 use cdkd_core::run::steps::finish::{Outcome, StackResult};
@@ -21,6 +22,10 @@ const TRIES: usize = 3;
 /// How often a plan is made at most. In a chain of stacks, each one that is deployed may outdate the plan of the next.
 const MOST_PLANS: usize = 50;
 
+/// Why a person is asked whose deploy has had its turn, and has to wait again.
+const LOST_PLACE: &str =
+    "other runs have come in between, and it would also overwrite those that have waited behind it";
+
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
 }
@@ -33,6 +38,13 @@ pub struct Approver {
     pub is_agreed: bool,
     /// Whether an earlier deploy has shown that the installation obeys the same input, such as its refusal of data loss.
     pub is_installation_proven: bool,
+}
+
+/// Why a plan may be deployed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Consent {
+    NotNeeded,
+    Confirmed,
 }
 
 impl Approver {
@@ -50,8 +62,22 @@ impl Approver {
         self.approval.is_none() && !self.is_agreed
     }
 
-    /// Returns if the plan may be deployed. Shows it if it needs an approval.
-    fn approve(self, planned: &Ended, terminal: &Terminal) -> Result<()> {
+    /// Returns the input of a run that refuses by itself whatever would need an approval.
+    fn guarded_input(self, request: &Request, terminal: &Terminal) -> DeployRequest {
+        let mut input = request.whole_input();
+        input.keep_owners = self.is_undecided();
+        input.start.options.require_approval = self.demanded();
+
+        if self.asks(terminal) {
+            input.stop_to_ask = true;
+            input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
+            input.start.options.on_data_loss = OnDataLoss::Refuse;
+        }
+        input
+    }
+
+    /// Fails unless the plan may be deployed. Shows it if it needs an approval.
+    fn approve(self, planned: &Ended, has_lost_place: bool, terminal: &Terminal) -> Result<Consent> {
         let show = || terminal.announce_plan(&planned.plan_text(terminal));
         // What AWS will say is only predicted, so AWS has the last word.
         let predicted = [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name);
@@ -74,7 +100,7 @@ impl Approver {
             } else {
                 approval::reason(planned.shown(), self.demanded())
             };
-            let Some(reason) = reason else { return Ok(()) };
+            let Some(reason) = reason else { return Ok(Consent::NotNeeded) };
             show();
             let message = format!("the deploy needs an approval, because {reason}");
             let id = planned.plan_id().unwrap_or("ID");
@@ -86,13 +112,14 @@ impl Approver {
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(rule);
         concerns.extend((!predictions.is_empty()).then(|| "AWS will probably refuse it".to_owned()));
+        concerns.extend(has_lost_place.then(|| LOST_PLACE.to_owned()));
         if concerns.is_empty() {
-            return Ok(());
+            return Ok(Consent::NotNeeded);
         }
         show();
         terminal.announce(&format!("This deploy needs your approval, because {}.", concerns.join(", and ")));
         if terminal.confirm("Deploy it?")? {
-            Ok(())
+            Ok(Consent::Confirmed)
         } else {
             Err(Error::of(Code::NotConfirmed, "the deploy was not approved"))
         }
@@ -107,28 +134,58 @@ fn needs_review(input: &StartDeploy) -> bool {
 
 /// Deploys at once if nobody has to look at the plan. Otherwise plans first.
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
-    let plans_first = approver.asks(terminal)
-        || approver.demanded() != Approval::Never
-        || needs_review(&request.input) && !approver.is_installation_proven
-        || request.has_other_accounts();
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
     }
-    let mut refusal = None;
-    if !plans_first {
-        let ended = if approver.is_undecided() {
-            request.deploy_keeping_owners(terminal).await?
-        } else {
-            request.deploy(terminal).await?
-        };
-        let changes_owner = ended.error.as_ref().is_some_and(|error| error.is(Code::ApprovalRequired));
-        refusal = ended.error.clone().filter(saved_plans::is_demanded_by);
-        if refusal.is_none() && !changes_owner {
-            return Ok(ended);
-        }
+    if has_to_plan_first(request, approver, terminal).await {
+        return Box::pin(plan_and_deploy(request, approver, None, terminal)).await;
     }
+
+    let ended = Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?;
+    match &ended.error {
+        Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
+            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
+        }
+        // Values that earlier stacks have produced may need a new plan. Without a line, there is no place to lose by that.
+        Some(error)
+            if error.is(Code::PlanOutdated) && has_guards(request, approver) && !request.waits_in_line() =>
+        {
+            terminal.announce(show::summary(&ended.view, terminal).trim_end());
+            Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
+        }
+        _ => Ok(ended),
+    }
+}
+
+fn has_guards(request: &Request, approver: Approver) -> bool {
+    approver.demanded() != Approval::Never || needs_review(&request.input)
+}
+
+async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
+    // No account may change if the plan of another one is refused.
+    if approver.asks(terminal) || request.has_other_accounts() {
+        return true;
+    }
+
+    has_guards(request, approver) && !approver.is_installation_proven && !request.client.obeys_guards().await
+}
+
+/// Whether a run was refused for what its plan would do, so that the user needs to see that plan.
+fn is_explained_by_plan(error: &Error) -> bool {
+    error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
+}
+
+/// Plans, has the plan approved, and deploys. If the `earlier` run of the command was refused, only a person can let the deploy go on.
+async fn plan_and_deploy(
+    request: &mut Request,
+    approver: Approver,
+    earlier: Option<&Ended>,
+    terminal: &Terminal,
+) -> Result<Ended> {
     let mut tries = Tries::default();
-    let mut changed = Vec::new();
+    let mut changed = earlier.map(changed_stacks).unwrap_or_default();
+    let mut refusal = earlier.and_then(|ended| ended.error.clone()).filter(is_explained_by_plan);
+
     loop {
         let planned =
             Box::pin(plan(request, approver, terminal)).await.map_err(|error| after(&changed, &error))?;
@@ -137,40 +194,62 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
                 "the installed cdkd can neither move or recreate resources nor refuse the loss of data";
             return Err(Error::of(Code::InvalidInput, message).hint("run `cdkdctl upgrade`"));
         }
-        // The plan that follows a refusal must not get around it.
+
+        let has_lost_place = request.waits_in_line() && tries.all > 0;
+        let consent =
+            approver.approve(&planned, has_lost_place, terminal).map_err(|error| after(&changed, &error))?;
         if let Some(refusal) = refusal.take()
-            && saved_plans::reason(&planned).is_none()
+            && consent == Consent::NotNeeded
         {
             return Err(refusal);
         }
-        approver.approve(&planned, terminal).map_err(|error| after(&changed, &error))?;
+
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
-        let of_plan = of_plan(&request.input, id);
-        let input = std::mem::replace(&mut request.input, of_plan);
-        let ended = request.deploy(terminal).await?;
-        request.input = input;
-        let is_deployed = |result: &StackResult| {
-            matches!(result.summary.outcome, Outcome::Deployed | Outcome::DeletesPending)
+        let is_judged_in_turn = consent == Consent::NotNeeded && request.waits_in_line();
+        let ended = if is_judged_in_turn {
+            Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
+        } else {
+            Box::pin(deploy_plan(request, id, terminal)).await?
         };
+
         tries.count(ended.view.stacks.iter().any(is_deployed));
-        if tries.are_used_up() || ended.error.as_ref().is_none_or(|error| !error.is(Code::PlanOutdated)) {
+        let Some(error) = &ended.error else { return Ok(ended) };
+        let needs_new_plan = error.is(Code::PlanOutdated) || is_judged_in_turn && is_explained_by_plan(error);
+        let may_try_again = !request.waits_in_line() || approver.asks(terminal);
+        if !needs_new_plan || !may_try_again || tries.are_used_up() {
             return Ok(ended);
         }
-        let has_changed =
-            |result: &&StackResult| result.steps.iter().flatten().next().is_some() || is_deployed(result);
-        let stacks: Vec<String> = ended
-            .view
-            .stacks
-            .iter()
-            .filter(has_changed)
-            .map(|result| result.summary.key().to_string())
-            .collect();
+
+        let stacks = changed_stacks(&ended);
         if !stacks.is_empty() {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
         }
         changed.extend(stacks);
+        terminal.note(&error.message);
         terminal.note("something has changed since the plan was made, so it is made again");
     }
+}
+
+async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
+    let of_plan = of_plan(&request.input, id);
+    let input = std::mem::replace(&mut request.input, of_plan);
+    let ended = request.deploy(terminal).await;
+    request.input = input;
+    ended
+}
+
+const fn is_deployed(result: &StackResult) -> bool {
+    matches!(result.summary.outcome, Outcome::Deployed | Outcome::DeletesPending)
+}
+
+fn changed_stacks(ended: &Ended) -> Vec<String> {
+    let mut changed = Vec::new();
+    for result in &ended.view.stacks {
+        if is_deployed(result) || result.steps.iter().flatten().next().is_some() {
+            changed.push(result.summary.key().to_string());
+        }
+    }
+    changed
 }
 
 /// The plans of one command that were deployed, or found out of date.

@@ -432,7 +432,11 @@ impl Request {
         print::start(output, terminal, &self.client, Machine::Deploy, &json!(self.whole_input()));
     }
 
-    fn whole_input(&self) -> DeployRequest {
+    pub const fn waits_in_line(&self) -> bool {
+        self.input.options.lock_timeout.lock_wait_seconds > 0
+    }
+
+    pub fn whole_input(&self) -> DeployRequest {
         DeployRequest { no_early_creates: self.no_early_creates, ..self.input.clone().into() }
     }
 
@@ -464,14 +468,23 @@ impl Request {
             .await
     }
 
-    /// Deploys the stacks of one account, unless that would take one of them from the app that owns it.
-    pub async fn deploy_keeping_owners(&mut self, terminal: &Terminal) -> Result<Ended> {
-        Box::pin(self.upload(terminal)).await?;
-        let input = DeployRequest { keep_owners: true, ..self.whole_input() };
-        let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
-        let mut ended = follow(&self.client, &execution, terminal).await?;
-        // An earlier installation warns of the field, which the user has not written.
-        let is_about_field = |warning: &str| warning.contains("unknown field `keepOwners`");
+    /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) with further guards.
+    pub async fn deploy_guarded(&mut self, mut input: DeployRequest, terminal: &Terminal) -> Result<Ended> {
+        let mut ended = if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
+            Box::pin(installations.deploy_guarded(&self.runs, &input, upload, terminal)).await?
+        } else {
+            Box::pin(self.upload(terminal)).await?;
+            input.start.assembly.clone_from(&self.input.assembly);
+            let execution = self.client.start(Machine::Deploy, &json!(input)).await?;
+            follow(&self.client, &execution, terminal).await?
+        };
+
+        // An earlier installation warns of these fields, which the user has not written.
+        let is_about_field = |warning: &str| {
+            ["unknown field `keepOwners`", "unknown field `stopToAsk`"]
+                .iter()
+                .any(|words| warning.contains(words))
+        };
         ended.view.warnings.retain(|warning| !is_about_field(warning));
         if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
             warnings.retain(|warning| !warning.as_str().is_some_and(is_about_field));

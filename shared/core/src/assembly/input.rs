@@ -43,6 +43,8 @@ pub struct DeployInput {
     pub moves: MoveResources,
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     pub keep_owners: bool,
+    /// See [`DeployRequest::stop_to_ask`].
+    pub stop_to_ask: bool,
     /// See [`DeployRequest::texts`].
     pub texts: Vec<String>,
     pub claims: Claims,
@@ -199,7 +201,8 @@ impl DeployInput {
     /// Parses an execution's input.
     pub fn parse(input: &Value) -> Result<Self> {
         let form = &forms::DEPLOY;
-        let (DeployRequest { start: given, keep_owners, texts, .. }, warnings) = read(input, form)?;
+        let (DeployRequest { start: given, keep_owners, stop_to_ask, texts, .. }, warnings) =
+            read(input, form)?;
         check_options(&given.options)?;
         let is_adoption = given.adopt == Some(Adoption::Stacks(true));
         check_app(&given)?;
@@ -233,6 +236,7 @@ impl DeployInput {
             forget: given.forget.clone(),
             moves: given.move_resources.clone().unwrap_or_default(),
             keep_owners,
+            stop_to_ask,
             texts,
             claims: Claims::of(input),
             given,

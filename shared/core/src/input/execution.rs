@@ -108,6 +108,9 @@ pub struct DeployRequest {
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     #[serde(skip_serializing_if = "is_default")]
     pub keep_owners: bool,
+    /// Whether `requireApproval` also refuses everything else about which a person at a terminal is asked.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stop_to_ask: bool,
     /// Whether new stacks create nothing before their producers have ended. Only the state machine reads it.
     #[serde(skip_serializing_if = "is_default")]
     pub no_early_creates: bool,

@@ -15,6 +15,8 @@ use crate::run::steps::rules::Rules;
 pub struct Guards {
     /// The changes that are refused, because somebody has to approve them.
     pub approval: Approval,
+    /// Whether the approval extends to everything about which a person at a terminal is asked.
+    pub stops_to_ask: bool,
     pub data: DataGuard,
     /// The plan that the input names.
     pub approved: Option<ApprovedPlan>,
@@ -47,6 +49,7 @@ impl Guards {
         let refuses_loss = input.options.on_data_loss == OnDataLoss::Refuse || !allowed.is_empty();
         Self {
             approval: input.options.require_approval,
+            stops_to_ask: input.stop_to_ask,
             data: DataGuard { refuses_loss, allowed },
             ..Self::default()
         }

@@ -240,7 +240,12 @@ impl Judge<'_> {
         let plan = self.plan;
         let guards = &self.plan.guards;
         let views = plan.views(self.around);
-        if let Some(reason) = approval::reason(&views, guards.approval) {
+        let reason = if guards.stops_to_ask {
+            approval::concerns(&views, Some(guards.approval)).into_iter().next()
+        } else {
+            approval::reason(&views, guards.approval)
+        };
+        if let Some(reason) = reason {
             let message = format!("the deploy needs an approval, because {reason}");
             let hint =
                 "read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`";

@@ -63,6 +63,8 @@ struct ReviewField {
     triggers: Option<RollbackTriggers>,
     #[serde(skip_serializing_if = "is_default")]
     expects_revisions: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    stops_to_ask: bool,
 }
 
 impl From<StoredTask> for DeployTask {
@@ -75,6 +77,7 @@ impl From<StoredTask> for DeployTask {
             options,
             guards: Guards {
                 approval: review.require_approval,
+                stops_to_ask: review.stops_to_ask,
                 data: DataGuard { refuses_loss: review.refuses_data_loss, allowed: review.allow_data_loss },
                 approved: review.approved.map(ApprovedPlan::Deploy),
                 rules: review.rules,
@@ -112,6 +115,7 @@ impl From<DeployTask> for StoredTask {
         let unnamed_stage = |stack: &StackConfig| Some((id(&stack.key()), stack.unnamed_stage.clone()?));
         let review = ReviewField {
             require_approval: guards.approval,
+            stops_to_ask: guards.stops_to_ask,
             refuses_data_loss: guards.data.refuses_loss,
             retires,
             only_forgets: requests.only_forgets,
