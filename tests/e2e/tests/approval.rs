@@ -6,9 +6,10 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use cdkd_e2e::{
-    App, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, setting, world,
+    App, Gate, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, setting, world,
     world_of_cloud_control,
 };
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -257,4 +258,29 @@ fn ctrl_c_ends_a_question_and_a_stopped_run_says_what_remains() {
     assert!(code == Some(1) && screen.contains("the run was stopped"), "{screen}");
     run(world.aws.api(), &["deploy", text(&app)]).shows("Interrupted us-east-1: deployed");
     assert_eq!(world.queues("Interrupted"), 1);
+}
+
+#[test]
+fn u8_a_plan_that_is_made_after_a_stop_during_a_call_is_deployed() {
+    let world = world_of_cloud_control();
+    let api = world.aws.api();
+    let app = |value: &str| {
+        let queue = json!({ "Type": QUEUE, "DependsOn": "P" });
+        Stack::with("Cancelled", &json!({ "P": setting(&json!(value)), "Q": queue }))
+    };
+
+    // The last plan takes back what the stopped run has sent.
+    for (call, stopped, planned) in
+        [("CreateResource", "1", "1"), ("UpdateResource", "2", "3"), ("UpdateResource", "4", "3")]
+    {
+        let gate = Gate::new(&world, FaultRule::on("cloudcontrol", call), When::After);
+        let execution = world.start_deploy(app(stopped), json!({}));
+        gate.wait();
+        api.stop_execution(&execution).unwrap();
+        let id = plan(&world, app(planned), json!({}))["planId"].clone();
+        drop(gate);
+
+        world.run("cdkd-deploy", &json!({ "planId": id })).output();
+        assert_eq!((world.held("Cancelled").as_str(), world.queues("Cancelled")), (planned, 1));
+    }
 }

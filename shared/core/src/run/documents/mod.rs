@@ -6,4 +6,5 @@ pub mod assets;
 pub mod config;
 pub mod deploy_summary;
 pub mod history;
+pub mod plan_outline;
 pub mod saved_plan;

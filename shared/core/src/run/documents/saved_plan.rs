@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::assets::UploadVersion;
+use super::plan_outline::PlanOutline;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
@@ -47,6 +48,9 @@ pub struct Basis {
     /// The ids of the readers from which the plan may take a resource. Plans of earlier versions of cdkd do not say.
     #[serde(default, rename = "losingReaders", skip_serializing_if = "Option::is_none")]
     pub losing_readers: Option<BTreeSet<String>>,
+    /// What counts instead of `record` and `steps` if a stack of the run had to be recovered first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outline: Option<PlanOutline>,
 }
 
 /// Returns the id of the plan that an input wants deployed.
@@ -153,7 +157,7 @@ pub(crate) fn outdated(why: &str) -> Error {
 }
 
 /// Returns a digest that does not depend on the order of fields, nor on that of the outermost list.
-fn digest(mut value: Value) -> Digest {
+pub(super) fn digest(mut value: Value) -> Digest {
     value.sort_all_objects();
     if let Some(items) = value.as_array_mut() {
         items.sort_by_cached_key(Value::to_string);
@@ -188,18 +192,24 @@ impl Basis {
                 plan.steps().map(|step| json!([step.id, step.operation, step.may_replace])).collect(),
             ),
             losing_readers: None,
+            outline: None,
         }
     }
 
     fn change(&self, now: &Self) -> Option<&'static str> {
         let readers = self.losing_readers.as_ref().zip(now.losing_readers.as_ref());
         let has_more_readers = readers.is_some_and(|(approved, now)| !now.is_subset(approved));
+        let (has_other_record, has_other_steps) = match (&self.outline, &now.outline) {
+            (Some(approved), Some(now)) => (!approved.has_same_deploy(now), !approved.covers(now)),
+            _ => (self.record != now.record, self.steps != now.steps),
+        };
+
         let parts = [
-            (self.record != now.record, "its state record has changed"),
+            (has_other_record, "its state record has changed"),
             (self.imports != now.imports, "a value that it imports has changed"),
             (self.lookups != now.lookups, "a value that it looks up in the account has changed"),
             (self.templates != now.templates, "its template or the place of its assets has changed"),
-            (self.steps != now.steps, "it needs other steps now"),
+            (has_other_steps, "it needs other steps now"),
             (has_more_readers, "another stack has begun to read what it takes away"),
         ];
         parts.into_iter().find(|(differs, _)| *differs).map(|(_, change)| change)

@@ -21,6 +21,7 @@ use crate::references::read_values::Match;
 use crate::references::readers::{self, Reader};
 use crate::references::removed::RemovedResources;
 use crate::references::scan;
+use crate::run::documents::plan_outline::PlanOutline;
 use crate::run::documents::saved_plan::Basis;
 use crate::schema::is_custom;
 use crate::state::tree::path_of;
@@ -349,9 +350,15 @@ impl RunPlan<'_> {
 
     /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource.
     pub fn bases(&self, around: &Surroundings<'_>) -> Vec<(RecordKey, Basis)> {
+        let has_open_calls = self.deployments().any(|deployment| !deployment.stack.open_calls.is_empty());
+        let needs_outlines = has_open_calls || self.guards.approved.is_some();
+
         let basis = |stack: &StackPlan| {
             let mut basis = stack.basis.clone()?;
             basis.losing_readers = Some(self.losing_readers(stack, around));
+            if needs_outlines {
+                basis.outline = Some(PlanOutline::new(&stack.deployment()?.stack, stack.plan()));
+            }
             Some((stack.key().clone(), basis))
         };
         self.stacks.iter().filter_map(basis).collect()

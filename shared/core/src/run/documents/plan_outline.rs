@@ -1,0 +1,190 @@
+//! A deploy first finishes the calls that a stopped run has left open. That changes the record and the steps, so their digests cannot
+//! tell whether a [saved plan](super::saved_plan) still holds. It does if all that is left to do is within what was approved.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::saved_plan::digest;
+use crate::digest::Digest;
+use crate::plan::losses::loses_data;
+use crate::plan::restoration::identity_of;
+use crate::plan::{Operation, Plan, Step};
+use crate::run::steps::resolve::UnplannedStack;
+
+/// The steps of a stack without their values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PlanOutline {
+    /// The revision that the stack has published.
+    revision: Option<Digest>,
+    /// The logical ids with open calls. The plan has warned that it does not know their results.
+    unfinished: BTreeSet<String>,
+    /// The identities of the resources that these ids have had.
+    known_resources: BTreeSet<String>,
+    steps: Vec<StepOutline>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StepOutline {
+    logical_id: String,
+    operation: Operation,
+    /// The digest of the resource and of the properties from which the step starts.
+    start: Digest,
+    removal: Option<Removal>,
+}
+
+/// What a step may do to the resource that it replaces or takes out of the stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Removal {
+    identity: String,
+    is_retained: bool,
+    loses_data: bool,
+}
+
+impl PlanOutline {
+    pub fn new(stack: &UnplannedStack, plan: &Plan) -> Self {
+        let record = &stack.record;
+
+        let mut known_resources = BTreeSet::new();
+        for (id, state) in record.resources().chain(record.pending_states()) {
+            if stack.open_calls.contains(id) {
+                known_resources.insert(identity_of(state));
+            }
+        }
+
+        Self {
+            revision: record.deploy().and_then(|deploy| deploy.revision),
+            unfinished: stack.open_calls.clone(),
+            known_resources,
+            steps: plan.steps().map(StepOutline::new).collect(),
+        }
+    }
+
+    /// Whether no other deploy has published since.
+    pub(super) fn has_same_deploy(&self, now: &Self) -> bool {
+        self.revision == now.revision
+    }
+
+    /// Whether this approved plan allows all steps of the plan after the recovery.
+    pub(super) fn covers(&self, now: &Self) -> bool {
+        now.steps.iter().all(|step| self.allows_operation(step) && self.allows_removal(step))
+    }
+
+    fn steps_for<'s>(&'s self, step: &'s StepOutline) -> impl Iterator<Item = &'s StepOutline> {
+        self.steps.iter().filter(|approved| approved.logical_id == step.logical_id)
+    }
+
+    fn allows_operation(&self, step: &StepOutline) -> bool {
+        use Operation::{Adopt, Check, Create, Delete, Note, Replace, Retain, Update};
+
+        let is_unfinished = self.unfinished.contains(&step.logical_id);
+        let was_approved_as = |operations: &[Operation]| {
+            self.steps_for(step).any(|approved| {
+                operations.contains(&approved.operation) && (is_unfinished || approved.start == step.start)
+            })
+        };
+
+        match step.operation {
+            // A check changes its resource only if another step does, and a removal is judged by its resource.
+            Check | Note | Delete | Retain => true,
+            Update => is_unfinished || was_approved_as(&[Update, Check, Replace]),
+            Create => was_approved_as(&[Create, Replace]),
+            Replace => was_approved_as(&[Replace, Create, Update, Check]),
+            Adopt => was_approved_as(&[Adopt]),
+        }
+    }
+
+    fn allows_removal(&self, step: &StepOutline) -> bool {
+        let Some(removal) = &step.removal else { return true };
+
+        let was_made_by_open_call =
+            self.unfinished.contains(&step.logical_id) && !self.known_resources.contains(&removal.identity);
+        let mut approved = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
+
+        // No plan has shown the data of a store that the stopped run has created.
+        was_made_by_open_call && !removal.loses_data || approved.any(|approved| approved.covers(removal))
+    }
+}
+
+impl StepOutline {
+    fn new(step: &Step) -> Self {
+        let start = step
+            .before
+            .as_ref()
+            .map(|state| json!({ "identity": identity_of(state), "properties": state.properties() }));
+        let removal = match &step.before {
+            Some(state) if step.removes() => Some(Removal {
+                identity: identity_of(state),
+                is_retained: step.retains(),
+                loses_data: loses_data(step),
+            }),
+            _ => None,
+        };
+
+        Self {
+            logical_id: step.logical_id.clone(),
+            operation: step.operation,
+            start: digest(start.unwrap_or_default()),
+            removal,
+        }
+    }
+}
+
+impl Removal {
+    fn covers(&self, now: &Self) -> bool {
+        self.identity == now.identity
+            && self.is_retained == now.is_retained
+            && (self.loses_data || !now.loses_data)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads steps such as `replace Open old`, whose last word is the resource that goes. `Open` has an open call, and had `old`.
+    fn outline(steps: &str) -> PlanOutline {
+        let step = |text: &str| {
+            let words: Vec<&str> = text.split(' ').collect();
+            let removal = words.get(2).map(|&identity| Removal {
+                identity: identity.to_owned(),
+                is_retained: false,
+                loses_data: identity == "store",
+            });
+            let operation = serde_json::from_value(json!(words[0])).unwrap();
+            StepOutline { logical_id: words[1].to_owned(), operation, start: Digest::of(b""), removal }
+        };
+        PlanOutline {
+            revision: None,
+            unfinished: ["Open".to_owned()].into(),
+            known_resources: ["old".to_owned()].into(),
+            steps: steps.split_terminator(", ").map(step).collect(),
+        }
+    }
+
+    #[test]
+    fn u8_a_recovery_may_leave_less_to_do_but_nothing_that_was_not_approved() {
+        for (approved, after_recovery, is_covered) in [
+            ("create Open, create Other", "create Other", true),
+            ("create Open", "update Open", true),
+            ("", "update Open, check Other", true),
+            ("replace Open old", "delete Open old", true),
+            ("", "delete Open new", true),
+            ("", "delete Open store", false),
+            ("", "create Open", false),
+            ("update Open", "replace Open old", false),
+            ("update Open", "update Other", false),
+            ("delete Other one", "delete Other two", false),
+        ] {
+            assert_eq!(
+                outline(approved).covers(&outline(after_recovery)),
+                is_covered,
+                "{approved}: {after_recovery}"
+            );
+        }
+    }
+}
