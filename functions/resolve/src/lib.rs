@@ -22,6 +22,7 @@ mod intent;
 mod masked;
 mod moves;
 mod names;
+mod outdated;
 mod plans;
 mod prepare;
 mod read;
@@ -89,7 +90,14 @@ struct DryRunResponse {
 
 /// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
+    match with_wave_queue(payload, invocation.clone(), |payload, invocation| {
+        Box::pin(step(payload, invocation))
+    })
+    .await
+    {
+        Err(error) => Err(Box::pin(outdated::with_last_run(&invocation, error)).await),
+        response => response,
+    }
 }
 
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {

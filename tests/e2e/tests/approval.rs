@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use cdkd_e2e::{
-    App, Gate, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, setting, world,
+    App, Gate, PARAMETER, QUEUE, Stack, World, consumer, producer, producer_of, says, setting, world,
     world_of_cloud_control,
 };
 use cdkd_fault_proxy::{FaultRule, When};
@@ -32,18 +32,18 @@ fn u8_a_plan_is_deployed_as_it_was_made_or_not_at_all() {
     let id = |value: &str| {
         plan(&world, stack(), json!({ "parameters": { "*:V": value }, "options": { "dryRun": false } }))["planId"].clone()
     };
-    let deploy = |id: &Value| world.run("cdkd-deploy", &json!({ "planId": id }));
+    let deploy =
+        |id: &Value| world.run("cdkd-deploy", &json!({ "planId": id, "startedBy": "pipeline/prod" }));
     let mark = world.mark();
     let first = id("first");
     let second = id("second");
     assert_eq!((world.mutations(mark), world.writes(mark, "cdkd-state-")), (vec![], vec![]));
-    assert_eq!(deploy(&first).word(), "deployed");
+    let deployed = deploy(&first);
+    assert_eq!(deployed.word(), "deployed");
     assert_eq!(world.held("Approved"), "first");
-    assert!(
-        deploy(&second).refused("PlanOutdated")["message"]
-            .as_str()
-            .unwrap()
-            .contains("its state record has changed")
+    says(
+        &deploy(&second).refused("PlanOutdated"),
+        &["its state record has changed", deployed.name(), "by pipeline/prod"],
     );
     deploy(&json!("0".repeat(40))).refused("PlanNotFound");
     assert_eq!(world.held("Approved"), "first");

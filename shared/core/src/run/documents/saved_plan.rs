@@ -21,6 +21,8 @@ use crate::references::resolve::FoundValue;
 use crate::run::queue::order;
 use crate::run::steps::resolve::UnplannedStack;
 
+const OTHER_RECORD: &str = "its state record has changed";
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedPlan {
     /// The fields of the input that decide what changes.
@@ -156,6 +158,20 @@ pub(crate) fn outdated(why: &str) -> Error {
         .hint("make a new one with `cdkdctl plan`, read it, and deploy that")
 }
 
+/// Notes in a `PlanOutdated` that another run has changed a stack.
+pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {
+    error.detail("changedStack", json!(key))
+}
+
+/// Returns the first stack of which an error, or a part of it, [says so](with_changed_stack).
+pub fn changed_stack(error: &Error) -> Option<RecordKey> {
+    let details = error.details();
+    let mut parts = details.get("errors").and_then(Value::as_array).into_iter().flatten();
+    let stack =
+        details.get("changedStack").or_else(|| parts.find_map(|part| part["details"].get("changedStack")))?;
+    RecordKey::deserialize(stack).ok()
+}
+
 /// Returns a digest that does not depend on the order of fields, nor on that of the outermost list.
 pub(super) fn digest(mut value: Value) -> Digest {
     value.sort_all_objects();
@@ -205,7 +221,7 @@ impl Basis {
         };
 
         let parts = [
-            (has_other_record, "its state record has changed"),
+            (has_other_record, OTHER_RECORD),
             (self.imports != now.imports, "a value that it imports has changed"),
             (self.lookups != now.lookups, "a value that it looks up in the account has changed"),
             (self.templates != now.templates, "its template or the place of its assets has changed"),
@@ -224,7 +240,8 @@ pub fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey, Basis)
     let changed = now.iter().filter_map(|(key, now)| {
         let change =
             approved.get(&order::id(key)).map_or(Some("it was not planned"), |then| then.change(now))?;
-        Some(outdated(&format!("{key}: {change}")))
+        let error = outdated(&format!("{key}: {change}"));
+        Some(if change == OTHER_RECORD { with_changed_stack(error, key) } else { error })
     });
     Error::all(changed.collect())
 }

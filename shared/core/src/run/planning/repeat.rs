@@ -9,6 +9,7 @@ use crate::plan::revert::change_beyond_drift;
 use crate::plan::{Operation, Plan, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
+use crate::run::documents::saved_plan::with_changed_stack;
 use crate::run::plan::StackReason;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::state::Record;
@@ -25,7 +26,7 @@ pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option
         return Ok(());
     }
     let message = format!("another run has changed {key} since its revision was read");
-    Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
+    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("start the run again"), key))
 }
 
 /// Returns what [`StackConfig::expected_revision`] is for a record.
@@ -42,7 +43,7 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
         return Ok(());
     }
     let message = format!("another run has deployed {key} since this one has read its record");
-    Err(Error::new(Code::PlanOutdated, message).hint("start the run again"))
+    Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("start the run again"), key))
 }
 
 impl UnplannedStack {
