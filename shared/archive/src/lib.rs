@@ -164,7 +164,16 @@ pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
     paths_under(folder)?.into_iter().map(read).collect()
 }
 
-/// Returns the paths of all files below a folder. The keys are their paths in it, with `/`.
+/// Whether a path in a cloud assembly is one of CDK's locks. They come and go, and are no part of its content.
+pub fn is_assembly_lock(path: &str) -> bool {
+    let Some(name) = path.strip_suffix(".lock") else { return false };
+    let is_reader = name
+        .strip_prefix("read.")
+        .is_some_and(|numbers| numbers.split('.').all(|number| number.parse::<u32>().is_ok()));
+    is_reader || name == "synth"
+}
+
+/// Returns the paths of all files below a folder, without [locks](is_assembly_lock). The keys are their paths in it, with `/`.
 pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
     let mut paths = BTreeMap::new();
     let mut folders = vec![(String::new(), folder.to_path_buf())];
@@ -175,7 +184,7 @@ pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
             let path = entry.path();
             if path.is_dir() {
                 folders.push((name + "/", path));
-            } else {
+            } else if !is_assembly_lock(&entry.file_name().to_string_lossy()) {
                 paths.insert(name, path);
             }
         }

@@ -149,6 +149,25 @@ impl File {
         Ok(())
     }
 
+    /// Writes the content, and fails unless it is the one that was [hashed](Self::hash). The key of the upload stands for that.
+    fn copy_unchanged(&self, meter: &mut Meter<'_>, writer: &mut dyn Write) -> std::io::Result<()> {
+        let mut crc = Crc::new();
+        let mut size = 0;
+        self.read(meter, |piece| {
+            crc.update(piece);
+            size += piece.len() as u64;
+            writer.write_all(piece)
+        })?;
+
+        if crc.sum() != self.crc || size != self.size {
+            return Err(std::io::Error::other(format!(
+                "`{}` has changed since the command has read it",
+                self.path.display()
+            )));
+        }
+        Ok(())
+    }
+
     fn is_in(&self, name: &str, archive: &ZipIndex) -> bool {
         archive.get(name).is_some_and(|entry| {
             entry.crc == self.crc && entry.size == self.size && entry.mode & 0o777 == self.mode && !entry.link
@@ -190,7 +209,10 @@ impl Assembly {
         let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
         let mut meter =
             Meter { doing: "hashing", done: 0, total: files.values().map(|file| file.size).sum(), report };
-        for file in files.values_mut() {
+        // Large assets take long, so the templates come first: they are what the caller has just checked.
+        let (assets, documents): (Vec<_>, Vec<_>) =
+            files.iter_mut().partition(|(name, _)| asset_in(name).is_some());
+        for (_, file) in documents.into_iter().chain(assets) {
             file.hash(&mut meter).map_err(|error| unusable(&file.path, &error))?;
         }
         let manifest = to_utf8(fs::read(folder.join("manifest.json")).unwrap_or_default());
@@ -247,9 +269,8 @@ impl Assembly {
         let mut meter =
             Meter { doing: "compressing", done: 0, total: wanted().map(|(_, file)| file.size).sum(), report };
         let entries = wanted().map(|(name, file)| (name.as_str(), file.mode, file));
-        let zipped = zip_at(out, offset, LEVEL, entries, |file, writer| {
-            file.read(&mut meter, |piece| writer.write_all(piece))
-        });
+        let zipped =
+            zip_at(out, offset, LEVEL, entries, |file, writer| file.copy_unchanged(&mut meter, writer));
         zipped.map_err(|error| unusable(Path::new("the cloud assembly"), &error))
     }
 
@@ -520,6 +541,21 @@ mod tests {
             (seed >> 24) as u8
         };
         (0..length).map(next).collect()
+    }
+
+    #[test]
+    fn only_the_bytes_that_were_read_are_uploaded() {
+        let folder = tempfile::tempdir().unwrap();
+        let template = folder.path().join("Web.template.json");
+        fs::write(&template, "prod").unwrap();
+        let assembly = Assembly::open(folder.path()).unwrap();
+
+        fs::write(folder.path().join("read.17.1.lock"), "17").unwrap();
+        assert_eq!(Assembly::open(folder.path()).unwrap().key(), assembly.key());
+
+        fs::write(&template, "test").unwrap();
+        let error = assembly.archive(&|_, _, _| ()).err().unwrap();
+        assert!(error.message.contains("Web.template.json` has changed"), "{error}");
     }
 
     #[test]

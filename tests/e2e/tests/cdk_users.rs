@@ -62,9 +62,10 @@ fn an_app_with_a_stage_is_used_as_with_cdk() {
     };
 
     assert_eq!(run("ls").shows(""), "UsualTop\nDev/Api (Dev-Api)\n");
-    assert!(home.join("other/manifest.json").is_file() && !home.join("cdk.out").exists());
+    assert!(!home.join("other").exists());
     run("synth Dev/Api -c size=2 -o elsewhere").shows("elsewhere --context size=2");
     run("diff").shows("it is in the stage Dev, which was not named");
+    assert!(home.join("other/manifest.json").is_file() && !home.join("cdk.out").exists());
     let said = run("deploy --all --concurrency 1");
     assert!(said.progress.contains("the setting `hotswap` of CDK has no effect"), "{}", said.progress);
     assert!(!said.shows("UsualTop us-east-1: deployed").contains("Dev-Api"));

@@ -8,7 +8,8 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use cdkd_core::assembly::source::{Source as _, ZipBytes};
-use cdkd_e2e::{World, world};
+use cdkd_e2e::{Gate, World, world};
+use cdkd_fault_proxy::{FaultRule, When};
 use cdkd_test_support::workspace;
 use serde_json::json;
 
@@ -45,6 +46,7 @@ impl<'w> Project<'w> {
         command
             .current_dir(&self.folder)
             .env("PATH", format!("{}:{path}", workspace::node_folder().unwrap().display()))
+            .env("AWS_ENDPOINT_URL", self.world.aws.fault_proxy().url())
             .env("NODE_PATH", workspace::npm_packages().unwrap())
             .env("CDK_HOME", self.folder.join("home"))
             .envs(
@@ -87,6 +89,8 @@ fn faults_of_other_stacks_do_not_stop_the_chosen_ones() {
     project.run("deploy cdk.out Chosen-Api").0.refuses("`--exclusively`, so that the assets are bundled");
     assert_eq!(succeeds("deploy Chosen-Api", "deployed"), "run api");
     assert_eq!(project.built("Chosen-Api"), "api");
+    succeeds("outputs Chosen/Api", "");
+    assert_eq!(succeeds("deploy cdk.out Chosen-Api", "unchanged"), "");
     assert_eq!(succeeds("destroy Chosen/* -f", "destroyed"), "run");
 
     // The key of an asset that was not bundled would be a placeholder.
@@ -105,4 +109,21 @@ fn faults_of_the_chosen_stacks_refuse_them() {
     for stack in ["Prod-Bad", "ChosenBroken"] {
         world.check_not_on_record(stack);
     }
+}
+
+#[test]
+fn no_command_overwrites_an_assembly_that_is_being_deployed() {
+    let world = world();
+    let project = Project::new(&world, "locked");
+    let gate = Gate::new(&world, FaultRule::on("s3", "PutObject").resource("cdkd-uploads-*"), When::Before);
+
+    std::thread::scope(|scope| {
+        let planning = scope.spawn(|| project.run("diff ChosenBase").0);
+        gate.wait();
+        project.run("ls").0.shows("ChosenBase");
+        project.run("synth ChosenBase").0.refuses("currently reading");
+        drop(gate);
+        planning.join().unwrap().shows("ChosenBase");
+    });
+    project.run("diff cdk.out ChosenBase").0.shows("ChosenBase");
 }

@@ -3,6 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
@@ -16,6 +17,7 @@ use cdkd_core::assets::mode::{CDK_JSON, opted_out};
 use cdkd_core::json::to_utf8;
 use clap::Args;
 use serde_json::json;
+use tempfile::TempDir;
 
 use crate::Output;
 use crate::app_folder::{self, DEFAULT_OUTPUT, is_app};
@@ -52,6 +54,8 @@ pub struct App {
     options: AppOptions,
     /// Whether the settings are those of this app. An assembly of an unknown app, and another command, only borrow them.
     has_own_settings: bool,
+    /// The folder that has the assembly if the app was only [listed](Self::list).
+    temporary: Option<Arc<TempDir>>,
 }
 
 fn is_assembly(path: &Path) -> bool {
@@ -116,7 +120,16 @@ impl App {
         let folder = app_folder::of_assembly(&assembly);
         let settings = Settings::of(folder.as_deref().unwrap_or(Path::new(".")))?;
         let has_own_settings = folder.is_some();
-        Ok(Self { assembly, source: None, settings, stacks, is_whole_stage, options, has_own_settings })
+        Ok(Self {
+            assembly,
+            source: None,
+            settings,
+            stacks,
+            is_whole_stage,
+            options,
+            has_own_settings,
+            temporary: None,
+        })
     }
 
     /// Returns the name of the app in its `cdk.json`.
@@ -148,6 +161,7 @@ impl App {
                 is_whole_stage: false,
                 options,
                 has_own_settings: true,
+                temporary: None,
             });
         }
         let assembly = match options.output.clone().or_else(|| variable("CDK_OUTPUT").map(PathBuf::from)) {
@@ -163,6 +177,7 @@ impl App {
             is_whole_stage: false,
             options,
             has_own_settings,
+            temporary: None,
         })
     }
 
@@ -173,13 +188,18 @@ impl App {
 
     /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. `region` is that
     /// of the stacks which name none.
-    pub fn list(&self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
+    pub fn list(&mut self, region: Option<&str>, output: &Output, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.note(&format!("synthesizing {}", source.display()));
+
+        // Such an assembly cannot be deployed, so it must not take the place of one that can.
+        let folder =
+            TempDir::with_prefix("cdkd-list-").map_err(|error| unusable(&env::temp_dir(), &error))?;
+        self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
         self.list_with(region, output, Relayed::Errors)
     }
 
-    /// Does the same as [`Self::list`], and may hide the messages of CDK.
+    /// Runs `cdk ls`, which overwrites the assembly.
     pub fn list_with(&self, region: Option<&str>, output: &Output, relayed: Relayed) -> Result<()> {
         let mut list = self.cdk(&["ls"], region, output)?;
         // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.

@@ -10,6 +10,7 @@ mod adopt;
 mod app;
 mod app_folder;
 mod approve;
+mod assembly_lock;
 mod cdk_arguments;
 mod cdk_flags;
 mod deploy;

@@ -1,5 +1,6 @@
 //! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into an upload and the input of a run.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
@@ -19,6 +20,7 @@ use serde_json::{Map, Value, json};
 use crate::account::{announce, connect_in, sign_in, sign_in_beside_cdk};
 use crate::accounts::{Installations, check_input};
 use crate::app::App;
+use crate::assembly_lock::ReadLock;
 use crate::follow::{Ended, follow};
 use crate::select::{OfApp, top_level};
 use crate::settings::Settings;
@@ -156,6 +158,8 @@ pub struct Request {
     pub app: Option<App>,
     /// What still has to be uploaded.
     upload: Option<Upload>,
+    /// Keeps other commands from synthesizing into the assembly until it is uploaded.
+    lock: Option<ReadLock>,
     /// The clients of all accounts, unless only the account of `client` is concerned.
     installations: Option<Installations>,
     /// The stacks that each of these accounts has to plan.
@@ -207,6 +211,7 @@ impl StackSelection {
             standby,
             output,
             terminal,
+            lock: Cell::default(),
         };
         let began = Instant::now();
         let (bundled, signed_in, commit) = thread::scope(|scope| {
@@ -238,7 +243,8 @@ impl StackSelection {
         };
         input.options.use_cdk_bootstrap_assets =
             (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
-        Ok(Request { app: Some(app), upload: Some(upload), ..Request::new(client, input) })
+        let lock = synthesis.lock.take();
+        Ok(Request { app: Some(app), upload: Some(upload), lock, ..Request::new(client, input) })
     }
 }
 
@@ -388,6 +394,7 @@ impl Request {
             no_early_creates: false,
             app: None,
             upload: None,
+            lock: None,
             installations: None,
             runs: Vec::new(),
         }
@@ -444,6 +451,7 @@ impl Request {
     pub async fn upload(&mut self, terminal: &Terminal) -> Result<()> {
         let Some(upload) = self.upload.take() else { return Ok(()) };
         self.input.assembly = Some(upload.send(&self.client, self.input.options.dry_run, terminal).await?);
+        drop(self.lock.take());
         Ok(())
     }
 

@@ -104,7 +104,7 @@ impl Rollback {
 
     /// Returns the deploy that is meant in the folder of an app without a name. Only its stacks tell which deploys are its own.
     async fn target_of_app(&self, client: &Client, output: &Output, terminal: &Terminal) -> Result<String> {
-        let app = App::find(&[], &AppOptions::default())?;
+        let mut app = App::find(&[], &AppOptions::default())?;
         // The last synthesis is good enough, and the app may be broken now.
         if app.all_stacks().is_err() {
             app.list(self.region.as_deref(), output, terminal)?;

@@ -51,7 +51,7 @@ pub struct List {
 
 impl List {
     pub fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
-        let app = self.of.app()?;
+        let mut app = self.of.app()?;
         app.list(None, output, terminal)?;
         let assembly = app.all_stacks()?;
         let listed = if app.stacks.is_empty() {
@@ -205,7 +205,7 @@ impl Deployed<'_> {
         if !has_pattern && !self.all && *self.options == AppOptions::default() {
             return Ok(None);
         }
-        let app = match App::find(self.names, self.options) {
+        let mut app = match App::find(self.names, self.options) {
             Err(error) if error.is(Code::AppNotFound) && !self.all => {
                 return self.without_app(client, terminal).await.map(Some).ok_or_else(|| needs_no_app(error));
             }
@@ -293,7 +293,7 @@ impl Deployed<'_> {
         let are_plain =
             !self.names.is_empty() && !self.names.iter().any(|name| name.contains(['/', '*', '?', '.']));
         let in_app = || {
-            let app = App::find(self.names, self.options)?;
+            let mut app = App::find(self.names, self.options)?;
             app.list(self.region, output, terminal)?;
             let assembly = app.all_stacks()?;
             let all = || Ok((0..assembly.stacks.len()).collect());

@@ -3,6 +3,7 @@
 //! CDK has to be told what to bundle before it runs the app, but only the assembly says what the names stand for and which stacks
 //! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use cdkd_core::assembly::{AssemblyReader, Request};
 
 use crate::Output;
 use crate::app::App;
+use crate::assembly_lock::ReadLock;
 use crate::relay::Relayed;
 use crate::standby::{Standby, SynthesisArguments};
 use crate::terminal::Terminal;
@@ -35,6 +37,8 @@ pub struct Synthesis<'a> {
     pub standby: &'a Standby,
     pub output: &'a Output,
     pub terminal: &'a Terminal,
+    /// The lock on the assembly, which the command has whenever CDK is not running for it.
+    pub lock: Cell<Option<ReadLock>>,
 }
 
 /// The stacks that CDK has bundled.
@@ -47,8 +51,8 @@ pub enum Bundled {
 impl Synthesis<'_> {
     /// Runs the app if necessary. This needs no credentials.
     pub fn begin(&self) -> Result<Bundled> {
-        let Self { app, region, output, .. } = *self;
-        let Some(source) = &app.source else { return Ok(Bundled::All) };
+        let app = self.app;
+        let Some(source) = &app.source else { return self.lock_assembly().map(|()| Bundled::All) };
         self.terminal.note(&format!("synthesizing {}", source.display()));
         if app.stacks.is_empty() && !self.all {
             return self.synthesize(&[]).map(|()| Bundled::All);
@@ -59,11 +63,11 @@ impl Synthesis<'_> {
             if has_patterns { BTreeSet::new() } else { app.stacks.iter().cloned().collect() }
         });
         if guess.is_empty() {
-            return app.list_with(region, output, Relayed::Errors).map(|()| Bundled::Only(guess));
+            return self.list(Relayed::Errors).map(|()| Bundled::Only(guess));
         }
         let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
         // The failure counts unless the guess had a stack that is not meant, or does not exist.
-        match app.list_with(region, output, Relayed::Nothing).and_then(|()| self.declared()) {
+        match self.list(Relayed::Nothing).and_then(|()| self.declared()) {
             Ok(declared) if !guess.is_subset(&declared) => Ok(Bundled::Only(Paths::new())),
             _ => Err(error),
         }
@@ -120,10 +124,24 @@ impl Synthesis<'_> {
 
     fn synthesize(&self, flags: &[String]) -> Result<()> {
         let arguments = SynthesisArguments { flags: flags.to_vec(), region: self.region.map(str::to_owned) };
+
+        self.lock.set(None);
         match self.standby.synthesize(arguments) {
-            Some(outcome) => outcome,
-            None => self.app.synthesize(flags, self.region, self.output),
+            Some(outcome) => outcome?,
+            None => self.app.synthesize(flags, self.region, self.output)?,
         }
+        self.lock_assembly()
+    }
+
+    fn list(&self, relayed: Relayed) -> Result<()> {
+        self.lock.set(None);
+        self.app.list_with(self.region, self.output, relayed)?;
+        self.lock_assembly()
+    }
+
+    fn lock_assembly(&self) -> Result<()> {
+        self.lock.set(Some(ReadLock::acquire(&self.app.assembly)?));
+        Ok(())
     }
 
     /// Says how long the synthesis has taken, if there was one.

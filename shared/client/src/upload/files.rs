@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cdkd_archive::{FOLDER, LINK};
+use cdkd_archive::{FOLDER, LINK, is_assembly_lock};
 use cdkd_core::Code;
 use cdkd_core::assembly::limits::MAX_ENTRIES;
 use cdkd_core::assembly::path::link_target;
@@ -62,6 +62,9 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
                 continue;
             }
             let name = format!("{prefix}{own_name}");
+            if is_assembly_lock(&name) {
+                continue;
+            }
             let mut kind = entry.file_type().map_err(|error| unusable(&path, &error))?;
             if !kind.is_dir() {
                 counts.add(&name)?;
