@@ -46,7 +46,7 @@ use cdkd_core::run::planning::role;
 use cdkd_core::run::planning::stack::PlannedStack;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::apply::{Done, is_raised};
-use cdkd_core::run::steps::begin::note_first_app;
+use cdkd_core::run::steps::begin::note_first_ownership;
 use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::prepare::Prepared;
@@ -274,9 +274,10 @@ async fn assume_role(
     if begins_destroy {
         records.record.set_being_destroyed(true);
     }
-    let app = config.deploy().and_then(|task| task.stack(key)).ok().and_then(|stack| stack.app.as_ref());
-    let has_new_app = note_first_app(records, app, &session.stack_id);
-    if role::note(records, role.as_ref(), &session.stack_id) || has_new_app || begins_destroy {
+    let of_stack = config.deploy().and_then(|task| task.stack(key));
+    let has_new_ownership =
+        of_stack.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
+    if role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
         records.save().await?;
     }
     Ok(acting)

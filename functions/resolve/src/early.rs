@@ -10,6 +10,7 @@ use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 use serde::Serialize;
 
+use crate::intent::DeployIntent;
 use crate::{intent, turn};
 
 #[derive(Serialize)]
@@ -69,8 +70,9 @@ async fn plan_creates(
     let mut planned = deployment.planned;
     planned.plan.offers = of_stack.offers;
     // The stack takes nothing away, so it does not matter which others count as part of the run.
+    let deploy = DeployIntent { planned: &planned, config: config.deploy()?.stack(&stack.key())? };
     (_, *stack) =
-        intent::run_handshake(invocation, run, stack, &planned, config.stacks(), dropped, &pending).await?;
+        intent::run_handshake(invocation, run, stack, deploy, config.stacks(), dropped, &pending).await?;
     // The entry has to be there before the first change, so that a rollback finds a run that was stopped.
     if let Some((entry_key, entry)) = &entry {
         invocation.state.revisions(&key).write_entry(entry_key, entry).await?;

@@ -16,15 +16,23 @@ use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imports::RecordAction;
 use cdkd_core::references::planned_stacks::PlannedStacks;
+use cdkd_core::run::documents::config::StackConfig;
 use cdkd_core::run::planning::intent::{
     begin_nested, destroy_intent, remove_empty_nested, take_back, withdraw_all,
 };
-use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::run::steps::begin::{Begun, note_first_ownership};
 use cdkd_core::run::steps::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use tokio::sync::Mutex;
+
+/// What a deploy is about to do with a stack.
+#[derive(Clone, Copy)]
+pub(crate) struct DeployIntent<'a> {
+    pub planned: &'a Planned,
+    pub config: &'a StackConfig,
+}
 
 /// Writes the intent of a deploy, looks at other stacks, and takes the intent back if they forbid it.
 /// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.
@@ -32,16 +40,16 @@ pub(crate) async fn run_handshake(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
-    planned: &Planned,
+    deploy: DeployIntent<'_>,
     inside: Vec<RecordKey>,
     dropped: DroppedExports,
     staged: &PlannedStacks,
 ) -> Result<(HandshakeResult, StackRef)> {
-    let mut intent = planned.intent();
+    let mut intent = deploy.planned.intent();
     // The records of these producers do not have the new values yet, and this run holds their locks.
     intent.sources.retain(|source| !staged.has(&source.key));
     let result = Session::work_on(invocation, run, stack, async |session| {
-        let participant = Participant::open(session, stack, Some(planned)).await?;
+        let participant = Participant::open(session, stack, Some(deploy)).await?;
         let effects = HandshakeEffects::new(invocation, vec![participant]);
         let result = drive(&effects, Handshake::new(vec![intent], inside, dropped)).await;
         // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
@@ -59,19 +67,19 @@ pub(crate) struct Participant<'a> {
     records: Mutex<StackRecordStore>,
     /// Its records as the run found them, by path.
     found: BTreeMap<String, Record>,
-    /// The plan, or `None` if the stack is destroyed.
-    planned: Option<&'a Planned>,
+    /// This is `None` if the stack is destroyed.
+    deploy: Option<DeployIntent<'a>>,
 }
 
 impl<'a> Participant<'a> {
     pub async fn open(
         session: &'a Session,
         stack: &'a StackRef,
-        planned: Option<&'a Planned>,
+        deploy: Option<DeployIntent<'a>>,
     ) -> Result<Self> {
         let records = session.record().await?;
         let found = records.all_stored().clone();
-        Ok(Self { session, stack, found, records: Mutex::new(records), planned })
+        Ok(Self { session, stack, found, records: Mutex::new(records), deploy })
     }
 
     /// Returns the intent of a stack that is destroyed.
@@ -81,10 +89,13 @@ impl<'a> Participant<'a> {
 
     async fn write(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
-        if let Some(planned) = self.planned {
+        if let Some(DeployIntent { planned, config }) = self.deploy {
             let nested = begin_nested(&planned.plan, &records.record);
             self.session.change(&mut records, nested).await?;
             planned.write_intent(&mut records, &self.session.stack_id);
+            if self.found.is_empty() {
+                note_first_ownership(&mut records, config, &self.session.stack_id);
+            }
         } else {
             withdraw_all(&mut records);
         }

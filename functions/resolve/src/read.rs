@@ -63,6 +63,10 @@ pub(crate) async fn stack(
         .map(|revision| DeployedTemplates::new(&inputs, &revision, source.is_stored()))
         .unwrap_or_default();
     let begun_at = begun.as_ref().map_or(0, |begun| begun.at);
+    let earlier_expiry = begun.as_ref().and_then(|begun| begun.earlier_expiry);
+    if let Some((root, expires_at)) = found.root.as_mut().zip(earlier_expiry) {
+        root.set_expiry(expires_at);
+    }
     let stack_id = match (found.root.as_ref().and_then(Record::deploy), begun) {
         (Some(deploy), _) => deploy.stack_id,
         (None, Some(begun)) => begun.stack_id,
@@ -85,6 +89,7 @@ pub(crate) async fn stack(
         Box::pin(masked::heal_attributes(invocation, &key.region, &mut stack.record)).await?;
     stack.restore_responses();
     stack.begun_at = begun_at;
+    stack.has_extended_expiry = earlier_expiry.is_some();
     if run.dry_run {
         stack.open_calls = journal.open.into_iter().map(|open| open.intent.logical_id).collect();
     }

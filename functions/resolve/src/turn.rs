@@ -18,6 +18,7 @@ use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
 use cdkd_core::{Code, Error, Result, plan};
 
+use crate::intent::DeployIntent;
 use crate::{each, intent, read, survey};
 
 pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
@@ -57,9 +58,10 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         // An unchanged stack gets no turn and keeps its imports, so the handshake treats it as outside of the
         // run.
         stacks.retain(|key| prepared.is_none_or(|prepared| !prepared.of(key).unchanged));
+        let deploy = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
         let result;
         (result, stack) =
-            intent::run_handshake(invocation, run, &stack, &planned, stacks, dropped, &staged).await?;
+            intent::run_handshake(invocation, run, &stack, deploy, stacks, dropped, &staged).await?;
         planned.plan.warnings.extend(result.warnings);
         planned.plan.replaced = result.replaced;
         if let Some(untraced) = result.untraced {

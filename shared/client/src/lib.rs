@@ -16,6 +16,7 @@
 
 mod connection;
 mod error;
+mod expired;
 mod function_logs;
 mod functions;
 mod history;
@@ -38,6 +39,7 @@ use cdkd_core::Code;
 use cdkd_core::name::Region;
 use cdkd_http::Failure;
 pub use error::{Error, Result};
+pub use expired::ExpiredStack;
 pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
 pub use history::{EntryStatus, Fate, HistoryItem};

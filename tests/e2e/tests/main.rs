@@ -26,6 +26,7 @@ mod drift;
 mod early_creates;
 mod empty_stores;
 mod estate;
+mod expiry;
 mod faults;
 mod followers;
 mod foreign;

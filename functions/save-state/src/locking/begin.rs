@@ -19,7 +19,7 @@ use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::edges::{Edge, Edges, Extract};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::{proxy, scan};
-use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
+use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackConfig, StackOfLevel, Task};
 use cdkd_core::run::plan::{Surroundings, check_destroy, warning_of_destroy, warning_of_proxy_readers};
 use cdkd_core::run::planning::intent::destroy_intent;
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
@@ -113,13 +113,9 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             let mut line = line?;
             line.has_stale_selection = has_waited;
             let timeout = config.deploy()?.options.lock_timeout;
-            let ids = config.deploy()?.stacks.iter().filter_map(|stack| {
-                let adopted = stack.adopted.as_ref()?;
-                Some((RecordKey::new(stack.stack.clone(), stack.region.clone()), adopted.stack_id.clone()))
-            });
-            let ids = ids.collect::<BTreeMap<_, _>>();
+            let configs = config.deploy()?.stacks.iter().map(|stack| (stack.key(), stack)).collect();
             let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
-            let begun = match begin_all(invocation, &run, keys, &ids, timeout, &line).await? {
+            let begun = match begin_all(invocation, &run, keys, &configs, timeout, &line).await? {
                 Attempt::Locked(begun) => begun,
                 Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
                 Attempt::SelectsAgain => {
@@ -235,14 +231,13 @@ struct LockedStack {
     record: Record,
 }
 
-/// Locks all stacks if it is the run's turn, and then reads their records. `ids` has the `AWS::StackId` of the stacks that the
-/// run takes over from CloudFormation. A failure unlocks the stacks, unless it only means that an earlier invocation is still
-/// alive.
+/// Locks all stacks if it is the run's turn, and then reads their records. Only a deploy has `configs`. A failure unlocks the stacks,
+/// unless it only means that an earlier invocation is still alive.
 async fn begin_all(
     invocation: &Invocation,
     run: &Run,
     mut keys: Vec<RecordKey>,
-    ids: &BTreeMap<RecordKey, String>,
+    configs: &BTreeMap<RecordKey, &StackConfig>,
     timeout: LockTimeout,
     line: &Line,
 ) -> Result<Attempt<Vec<LockedStack>>> {
@@ -257,7 +252,8 @@ async fn begin_all(
     // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
     // invocation would have to wait for it.
     let at = settings::now();
-    let loads = each(&held, |(key, taken)| load(invocation, run, key, taken, at, ids.get(key))).await;
+    let loads =
+        each(&held, |(key, taken)| load(invocation, run, key, taken, at, configs.get(key).copied())).await;
     let mut begun = Vec::new();
     let mut alive = None;
     let mut failed = None;
@@ -297,20 +293,43 @@ async fn load(
     key: &RecordKey,
     taken: &Taken,
     at: i64,
-    id: Option<&String>,
+    config: Option<&StackConfig>,
 ) -> Result<LockedStack> {
-    let new_id = match id {
-        Some(id) => id.clone(),
+    let new_id = match config.and_then(|config| config.adopted.as_ref()) {
+        Some(adopted) => adopted.stack_id.clone(),
         None => new_stack_id(&invocation.settings.account, key, settings::random()?),
     };
     let (locked, journal) =
-        Session::take_over(invocation, run, key, taken, &new_id, async |session, records| {
+        Session::take_over(invocation, run, key, taken, &new_id, async |session, mut records| {
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
-            let begun =
-                Begun { recovers: recover, at, ..Begun::new(&run.execution, &records, &session.stack_id) };
+            let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
+            let earlier_expiry = match new_expiry {
+                // An earlier try of this step has extended it.
+                Some(_) if new_expiry == records.record.expires_at() => invocation
+                    .runs
+                    .documents(run)
+                    .own_of::<Begun>(key)
+                    .await?
+                    .and_then(|begun| begun.earlier_expiry),
+                Some(_) => records.record.expires_at(),
+                None => None,
+            };
+
+            let begun = Begun {
+                recovers: recover,
+                at,
+                earlier_expiry,
+                ..Begun::new(&run.execution, &records, &session.stack_id)
+            };
             let revision = if run.operation == RunOperation::Deploy { records.revision() } else { None };
             let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
             let stack = invocation.runs.documents(run).write_of(&stack, &begun).await?;
+
+            // Somebody still works on this environment, also if the deploy fails before it reaches this stack.
+            if let Some(expires_at) = new_expiry {
+                records.record.set_expiry(expires_at);
+                records.save().await?;
+            }
             Ok(LockedStack { stack, recover, record: records.into_record() })
         })
         .await?;

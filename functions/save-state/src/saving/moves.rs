@@ -3,6 +3,8 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::planning::expiring::note_inherited;
 use cdkd_core::run::planning::moves::{Move, changes};
 use cdkd_core::run::steps::begin::{Begun, note_first_deploy};
 use cdkd_core::run::steps::prepare::Prepared;
@@ -16,8 +18,8 @@ use crate::locking::line::held_by;
 
 /// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
-    let moves = &invocation.runs.documents(run).read::<Prepared>().await?.moves;
-    carry_out(invocation, run, &involved(stacks, moves), moves).await
+    let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
+    carry_out(invocation, run, &prepared, &involved(stacks, &prepared.moves), &prepared.moves).await
 }
 
 /// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
@@ -30,7 +32,7 @@ pub(crate) async fn take_back(invocation: &Invocation, run: &Run, stacks: &[Stac
     {
         return Ok(());
     }
-    Box::pin(carry_out(invocation, run, &involved, moves)).await?;
+    Box::pin(carry_out(invocation, run, &prepared, &involved, moves)).await?;
     let returns = each(&involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
@@ -65,7 +67,13 @@ fn involved<'s>(stacks: &'s [StackRef], moves: &[Move]) -> Vec<&'s StackRef> {
     stacks.iter().filter(|stack| is_involved(&stack.key())).collect()
 }
 
-async fn carry_out(invocation: &Invocation, run: &Run, involved: &[&StackRef], moves: &[Move]) -> Result<()> {
+async fn carry_out(
+    invocation: &Invocation,
+    run: &Run,
+    prepared: &Prepared,
+    involved: &[&StackRef],
+    moves: &[Move],
+) -> Result<()> {
     let departures = each(involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
@@ -88,6 +96,11 @@ async fn carry_out(invocation: &Invocation, run: &Run, involved: &[&StackRef], m
             // them.
             for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
                 change.apply(&mut records.record);
+            }
+            if let Some(expires_at) = prepared.of(&session.key).inherited_expiry {
+                let config = invocation.runs.documents(run).read::<RunConfig>().await?;
+                note_first_deploy(&mut records, &session.stack_id);
+                note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
             }
             // A destroy takes resources back to where all that they need is on record, so another one must not send them away again.
             if run.operation == RunOperation::Destroy {

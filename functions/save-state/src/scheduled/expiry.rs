@@ -9,7 +9,7 @@ use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
-use cdkd_core::run::planning::expiry::{destroy_of, ending, is_over, unused};
+use cdkd_core::run::planning::expiry::{destroy_of, ending, is_over, unused, warning_marker};
 use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Error, Result};
 use serde_json::json;
@@ -39,8 +39,7 @@ async fn warn(invocation: &Invocation, key: &RecordKey, now: i64) -> Result<Opti
     let tree = invocation.state.records().tree(key, &[]).await?;
     let deploy = tree.merged().and_then(|record| record.deploy()).unwrap_or_default();
     let Some(end) = deploy.expires_at else { return Ok(None) };
-    // A deploy or a destroy of the stack deletes this object.
-    let warned = format!("{}expiry-{end}.json", key.templates(&installation.prefix));
+    let warned = warning_marker(key, &installation.prefix, end);
     if store.is_listed(&installation.state_bucket, &warned).await? {
         return Ok(is_over(&deploy, now).then_some(end));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use cdkd_client::{Client, Error, InstallOptions, Installation, Machine, Package, Result};
+use cdkd_client::{Client, Error, ExpiredStack, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::Account;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::account::connect;
 use crate::find_package::{Functions, not_built};
+use crate::follow::now;
 use crate::terminal::{Color, Terminal};
 use crate::{Output, assignment, print};
 
@@ -337,6 +338,10 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
             })),
             Err(error) => findings.push(Finding::problem(error.to_string())),
         }
+        match client.expired_stacks(now()).await {
+            Ok(stacks) => findings.extend(stacks.iter().map(expiry_finding)),
+            Err(error) => terminal.note(&format!("expired stacks are not shown: {}", error.message)),
+        }
     }
     let rows =
         findings.iter().map(|finding| json!({ "healthy": finding.is_healthy, "message": finding.message }));
@@ -355,6 +360,17 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
     }
     let message = format!("{problems} of {} checks found a problem", findings.len());
     Err(Error::of(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
+}
+
+/// The schedule needs one check for each stack of a chain, so an expired stack is a problem only after a day.
+fn expiry_finding(stack: &ExpiredStack) -> Finding {
+    const DAY: i64 = 24 * 60 * 60 * 1000;
+
+    if now() - stack.since < DAY {
+        Finding::healthy(stack.to_string())
+    } else {
+        Finding::problem(format!("{stack}; remove the cause, or deploy it with `--expire-in never`"))
+    }
 }
 
 fn of_stack(installation: Option<&Installation>) -> Finding {

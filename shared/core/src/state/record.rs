@@ -209,6 +209,17 @@ impl Record {
         self.deploy().is_some_and(|deploy| deploy.is_staged)
     }
 
+    /// See [`Deploy::expires_at`].
+    pub fn expires_at(&self) -> Option<i64> {
+        self.deploy.get()?.expires_at
+    }
+
+    pub fn set_expiry(&mut self, expires_at: i64) {
+        if let Some(deploy) = self.deploy() {
+            self.set_deploy(&Deploy { expires_at: Some(expires_at), ..deploy });
+        }
+    }
+
     pub fn set_staged(&mut self, is_staged: bool) {
         if let Some(deploy) = self.deploy().filter(|deploy| deploy.is_staged != is_staged) {
             self.set_deploy(&Deploy { is_staged, ..deploy });

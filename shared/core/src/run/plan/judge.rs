@@ -182,6 +182,7 @@ impl Judge<'_> {
             retire: deployment.stack.retire.clone(),
             bound: Bound::of(&plan.guards, stack.plan()),
             permissions: ReviewedPermissions::of(&plan.guards, stack),
+            inherited_expiry: deployment.stack.inherited_expiry,
             users: plan.users(stack),
             awaits_dependents: plan.awaits_dependents(stack),
             ..PreparedStack::default()

@@ -1,8 +1,62 @@
-//! Keeps resources that were meant to last out of stacks that expire.
+//! Keeps resources that were meant to last out of stacks that expire, and lets the others expire wherever they move.
 
 use crate::error::{Code, Error};
+use crate::run::documents::config::StackConfig;
 use crate::run::planning::moves::Move;
+use crate::run::steps::begin::note_deploy;
 use crate::run::steps::resolve::UnplannedStack;
+use crate::state::{Deploy, Record};
+
+/// Gives new stacks the expiry of those from which their resources come.
+pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
+    if moves.is_empty() {
+        return;
+    }
+
+    let expiries: Vec<Option<i64>> =
+        stacks.iter().map(|stack| inherited_expiry(stack, stacks, moves)).collect();
+    for (stack, expiry) in stacks.iter_mut().zip(expiries) {
+        let Some(expires_at) = expiry else { continue };
+        stack.inherited_expiry = expiry;
+        note_deploy(&mut stack.record, false, &stack.stack.pseudo.stack_id);
+        note_inherited(&mut stack.record, &stack.stack.inputs.config, expires_at);
+    }
+}
+
+/// Writes an inherited expiry into a record. An expiry counts only together with the app that has asked for it.
+pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: i64) {
+    if let Some(deploy) = record.deploy() {
+        record.set_deploy(&Deploy { app: config.app.clone(), expires_at: Some(expires_at), ..deploy });
+    }
+}
+
+/// Returns the expiry of a stack whose first record begins with moves, if all of them come from expiring stacks of its own app.
+fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[Move]) -> Option<i64> {
+    let config = &stack.stack.inputs.config;
+    if stack.on_record || !stack.existing.is_empty() {
+        return None;
+    }
+
+    let mut latest = None;
+    for moved in moves.iter().filter(|moved| moved.enters(stack.key())) {
+        let source = stacks.iter().find(|other| moved.leaves(other.key()))?;
+        let deploy = source.record.deploy()?;
+
+        let is_same_app =
+            deploy.app.as_ref().map(|app| &app.name) == config.app.as_ref().map(|app| &app.name);
+        // Whoever takes a resource out of a stack that stays may mean to save it.
+        let is_meant_to_expire = source.reason().leaves() || config.expiry.is_some();
+        if !is_same_app || !is_meant_to_expire {
+            return None;
+        }
+        latest = latest.max(Some(deploy.expires_at?));
+    }
+
+    match config.expiry {
+        Some((expiry, now)) => expiry.applied(latest, false, now),
+        None => latest,
+    }
+}
 
 /// Returns an error for each resource that is imported into a stack which expires, or moves there from one that does not.
 pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {

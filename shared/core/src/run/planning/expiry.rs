@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use crate::digest::Digest;
 use crate::input::execution::StartDestroy;
 use crate::name::RecordKey;
+use crate::plan::is_deleted;
 use crate::references::edges::{Edges, Extract};
 use crate::references::export_state::lock_of;
-use crate::references::{readers, scan};
-use crate::state::Deploy;
+use crate::references::{abridged, readers, scan};
+use crate::state::{Deploy, Record};
 
 /// How long before its end a stack is warned of, and how often a destroy that has failed is tried again, in milliseconds.
 const DAY: i64 = 24 * 60 * 60 * 1000;
@@ -56,6 +57,39 @@ pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<B
         }
     }
     groups
+}
+
+/// Returns the key of the object which says that people have been warned of the end of a stack. A deploy or a destroy deletes it.
+pub fn warning_marker(key: &RecordKey, prefix: &str, end: i64) -> String {
+    format!("{}expiry-{end}.json", key.templates(prefix))
+}
+
+/// Says what keeps an expired stack, as far as the records tell.
+pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Option<String> {
+    const NAMED: usize = 10;
+
+    let deploy = record.deploy().unwrap_or_default();
+    if deploy.termination_protection {
+        return Some("it has termination protection".to_owned());
+    }
+    if deploy.is_staged {
+        return Some("its last deploy has not finished watching its alarms".to_owned());
+    }
+    if let Some((id, _)) = record.resources().find(|(_, state)| state.is_imported() && is_deleted(state)) {
+        return Some(format!("`{id}` was imported into it"));
+    }
+
+    let scanned = readers::check_complete(key, records)
+        .and_then(|()| scan::consumers(key, None, records.iter().copied()));
+    let mut dependents = Edges::on_record(records).dependents([key]);
+    match scanned {
+        Ok(found) => dependents.extend(found.consumers.iter().map(|consumer| lock_of(&consumer.key))),
+        Err(error) => return Some(error.message().to_owned()),
+    }
+    dependents.remove(key);
+
+    let names: Vec<String> = dependents.iter().map(ToString::to_string).collect();
+    (!names.is_empty()).then(|| format!("these stacks need it: {}", abridged(&names, NAMED, ", ")))
 }
 
 /// Returns the name and the input of the run that destroys a group. `end` is when the last of its stacks has expired. All sweeps of a

@@ -112,12 +112,13 @@ impl UnplannedStack {
         }
         let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
         let expires_at = config.expires_at(&self.record);
+        let earlier = self.earlier_expiry();
         // Programs read these two words. People are shown the dates of `expiry` in their place.
-        let later = if old.expires_at.is_some() && expires_at != old.expires_at { "later" } else { "yes" };
+        let later = if earlier.is_some() && expires_at != earlier { "later" } else { "yes" };
         for (name, old, new) in [
             ("App", json!(app(&old.app)), json!(app(&config.app))),
             ("RollbackTriggers", json!(old.rollback_triggers), json!(config.rollback_triggers(&self.record))),
-            ("Expires", json!(old.expires_at.map(|_| "yes")), json!(expires_at.map(|_| later))),
+            ("Expires", json!(earlier.map(|_| "yes")), json!(expires_at.map(|_| later))),
             ("Pruned", Value::Null, json!((config.reason == StackReason::Leaving).then_some(true))),
         ] {
             for (settings, value) in [(&mut before, old), (&mut after, new)] {
@@ -129,9 +130,13 @@ impl UnplannedStack {
         differences(&before, &after)
     }
 
+    fn earlier_expiry(&self) -> Option<i64> {
+        if self.inherited_expiry.is_some() { None } else { self.record.expires_at() }
+    }
+
     /// Returns the dates at which the stack expires before and after the deploy, if they differ.
     fn expiry(&self) -> Option<Difference> {
-        let before = self.record.deploy().and_then(|deploy| deploy.expires_at);
+        let before = self.earlier_expiry();
         let after = self.stack.inputs.config.expires_at(&self.record);
         let date = |time: i64| json!(format_time(time));
         (before != after).then(|| Difference {

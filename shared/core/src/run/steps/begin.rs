@@ -9,9 +9,10 @@ use crate::input::options::is_default;
 use crate::plan::Plan;
 use crate::references::imports::Reads;
 use crate::run::document;
+use crate::run::documents::config::StackConfig;
 use crate::schema;
 use crate::state::stack_records::StackRecords;
-use crate::state::{AppMembership, CURRENT_VERSION, DeletionPolicy, Deploy, Record};
+use crate::state::{CURRENT_VERSION, DeletionPolicy, Deploy, Record};
 
 /// The document `begun.json` of a stack, which describes its records as the run found them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +48,9 @@ pub struct Begun {
     /// When the run had locked all of its stacks, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "is_default")]
     pub at: i64,
+    /// When the stack would have expired, if `begin` has extended that. The run is planned as if it had not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_expiry: Option<i64>,
 }
 
 document!(Begun, "begun.json", execution);
@@ -64,6 +68,7 @@ impl Begun {
             is_moving: records.record.has_unfinished_moves(),
             is_staged: records.record.is_staged(),
             at: 0,
+            earlier_expiry: None,
             retained: retained(&records.record),
             revision: records.revision(),
             reads: records
@@ -118,17 +123,25 @@ pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     }
 }
 
-/// Notes the app of a stack that was never deployed, so that a prune finds what a first deploy leaves behind. Returns whether the
-/// records have to be saved. Later deploys change the app when they publish.
-pub fn note_first_app(records: &mut StackRecords, app: Option<&AppMembership>, stack_id: &str) -> bool {
+/// Notes the app and the expiry of a stack that was never deployed, so that a prune or the schedule finds what a first deploy leaves
+/// behind. Returns whether the records have to be saved. Later deploys change the app when they publish.
+pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, stack_id: &str) -> bool {
     let is_stored = records.stored("").is_some();
     let record = &mut records.record;
     let is_new = record.deploy().map_or(!is_stored, |deploy| !deploy.deployed && deploy.revision.is_none());
-    if !is_new || app.is_none() || record.deploy().and_then(|deploy| deploy.app).as_ref() == app {
+    if !is_new {
         return false;
     }
+
+    let found = record.deploy().unwrap_or_default();
+    let app = config.app.clone().or_else(|| found.app.clone());
+    let expires_at = config.expires_at(record);
+    if app == found.app && expires_at == found.expires_at {
+        return false;
+    }
+
     note_deploy(record, is_stored, stack_id);
-    record.set_deploy(&Deploy { app: app.cloned(), ..record.deploy().unwrap_or_default() });
+    record.set_deploy(&Deploy { app, expires_at, ..record.deploy().unwrap_or_default() });
     true
 }
 

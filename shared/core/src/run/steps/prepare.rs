@@ -79,6 +79,9 @@ pub struct PreparedStack {
     /// The resources of later stacks that name what this one deletes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<Users>,
+    /// The expiry that the stack gets together with the resources that move into it.
+    #[serde(default, rename = "inheritedExpiry", skip_serializing_if = "Option::is_none")]
+    pub inherited_expiry: Option<i64>,
     /// What the stack may create before its turn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub early: Option<EarlyStart>,

@@ -279,13 +279,14 @@ impl DeployedTemplates {
 }
 
 /// A stack with all that its plan is made from, except what it reads from other stacks.
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct UnplannedStack {
     pub stack: BoundStack,
     /// The record as the run found it, with the resource states of nested stacks. It is a new one if the
     /// stack is not on record.
     pub record: Record,
     nested: BTreeMap<String, Record>,
-    on_record: bool,
+    pub(crate) on_record: bool,
     pub(crate) deployed: DeployedTemplates,
     pub routing: Routing,
     /// The text from which the ids of new nested stacks are made.
@@ -310,6 +311,10 @@ pub struct UnplannedStack {
     pub open_calls: BTreeSet<String>,
     /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
     pub has_healed_attributes: bool,
+    /// Whether the stored record has a later expiry than `record`, because this run has extended it when it began.
+    pub has_extended_expiry: bool,
+    /// The expiry that a new stack has taken over from those whose resources move into it.
+    pub inherited_expiry: Option<i64>,
     pub(crate) restored_responses: RestoredResponses,
 }
 
@@ -347,6 +352,8 @@ impl UnplannedStack {
             begun_at: 0,
             open_calls: BTreeSet::new(),
             has_healed_attributes: false,
+            has_extended_expiry: false,
+            inherited_expiry: None,
             restored_responses: RestoredResponses::new(),
         }
     }
@@ -566,6 +573,7 @@ impl UnplannedStack {
         plan.publishes = !plan.moved.is_empty()
             || has_outdated_macros
             || self.has_healed_attributes
+            || self.has_extended_expiry
             || plan.retired != self.record.retired()
             || parts.iter().any(|(path, part)| match self.own(path) {
                 Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),

@@ -451,6 +451,13 @@ impl StackConfig {
         expiry.applied(before, record.is_new() && !takes_over, now)
     }
 
+    /// Returns the date that the input gives to a stack which expires already, unless it has a later one.
+    pub fn extended_expiry(&self, record: &Record) -> Option<i64> {
+        let (expiry, now) = self.expiry?;
+        let requested = expiry.applied(None, true, now)?;
+        (record.expires_at().is_some() && self.expires_at(record) == Some(requested)).then_some(requested)
+    }
+
     /// Notes the digests of the templates, which are given by path. Returns them with the keys under which they have to be written.
     pub fn set_templates(
         &mut self,

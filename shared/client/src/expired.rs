@@ -1,0 +1,83 @@
+//! Finds out why stacks that have expired are still there.
+
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::edges::Extract;
+use cdkd_core::references::extract::RecordReferences;
+use cdkd_core::run::planning::expiry::{destroy_of, obstacle, warning_marker};
+use cdkd_core::state::Record;
+use cdkd_core::text::one_line;
+
+use crate::error::Result;
+use crate::{Client, Machine};
+
+/// A stack whose date has passed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExpiredStack {
+    pub key: RecordKey,
+    /// When it has expired, in milliseconds since 1970.
+    pub since: i64,
+    /// Why it is still there.
+    pub reason: String,
+}
+
+impl std::fmt::Display for ExpiredStack {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} has expired, but {}", self.key, one_line(&self.reason))
+    }
+}
+
+impl Client {
+    /// Returns the stacks that have expired before `now`, which is in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn expired_stacks(&self, now: i64) -> Result<Vec<ExpiredStack>> {
+        let mut references = Vec::new();
+        let mut expired = Vec::new();
+        self.each_record(|_, key, body| {
+            let Some(key) = key else { return };
+            let record = Record::parse(body, &key);
+            references.push((key.clone(), record.as_ref().map(RecordReferences::of).map_err(Clone::clone)));
+
+            if let Ok(record) = record
+                && let Some(since) = record.expires_at().filter(|end| *end <= now)
+            {
+                expired.push((key, record, since));
+            }
+        })
+        .await?;
+        let records: Vec<Extract<'_>> = references.iter().map(|(key, found)| (key, found.as_ref())).collect();
+
+        let mut stacks = Vec::new();
+        for (key, record, since) in expired {
+            let reason = match obstacle(&key, &record, &records) {
+                Some(reason) => reason,
+                None => self.progress_of_schedule(&key, since, now).await?,
+            };
+            stacks.push(ExpiredStack { key, since, reason });
+        }
+        Ok(stacks)
+    }
+
+    /// Says how far the schedule has come with a stack that nothing needs.
+    async fn progress_of_schedule(&self, key: &RecordKey, end: i64, now: i64) -> Result<String> {
+        let (run, _) = destroy_of(&[key.clone()].into(), end, now);
+        if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
+            return Ok(match outcome.error {
+                Some(error) => {
+                    format!("its destroy `{run}` has failed, and is tried again daily: {}", error.message)
+                }
+                None => format!("its destroy `{run}` is still running"),
+            });
+        }
+
+        let storage = self.state_storage().await?;
+        let markers = self.times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
+        Ok(if markers.is_empty() {
+            "the schedule has not warned of that yet; if this lasts, its topics reject the warning".to_owned()
+        } else {
+            "its destroy waits for the next check of the schedule".to_owned()
+        })
+    }
+}
