@@ -18,6 +18,7 @@ use cdkd_core::run::Run;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::planning::repeat::named_revision;
 use cdkd_core::run::planning::rollback::attempts::Attempts;
+use cdkd_core::run::planning::rollback::commits::CommitSearch;
 use cdkd_core::run::planning::rollback::resources::{Given, restorations};
 use cdkd_core::run::planning::rollback::selection::{RollbackScope, cannot_go_back, check_named};
 use cdkd_core::run::planning::rollback::target::{LastDeploy, NamedStacks};
@@ -188,7 +189,8 @@ async fn target<'l>(
     rollback_to: &str,
 ) -> Result<Target<'l>> {
     if rollback_to != PREVIOUS {
-        let (run, point) = log.find(rollback_to)?;
+        let search = CommitSearch { app: input.app_name.as_deref(), stacks: &NamedStacks::of(input) };
+        let (run, point) = log.find(&search.resolve(rollback_to, log, &invocation.state).await?)?;
         let named = (run, invocation.state.summary(run).await?);
         if point.is_before
             && let Some(attempts) = Attempts::beginning_with(&named, log, &invocation.state).await?

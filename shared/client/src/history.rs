@@ -1,6 +1,6 @@
 //! Reads the log of deploys and the histories of stacks from the state bucket.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{Before, EntryKey};
@@ -8,6 +8,8 @@ use cdkd_core::revision::log::{self, Log, LoggedRun};
 use cdkd_core::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use cdkd_core::run::documents::history::{Entry, StoredEntry};
 use cdkd_core::run::planning::rollback::attempts::LogReader;
+use cdkd_core::run::planning::rollback::commits::CommitSearch;
+use cdkd_core::run::planning::rollback::live::{PartialDeploy, live_commit, partial_deploys};
 use cdkd_core::run::planning::rollback::target::{Deployer, LastDeploy, NamedStacks};
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -39,6 +41,15 @@ pub enum EntryStatus {
 
 /// The earlier name of [`EntryStatus`].
 pub type Fate = EntryStatus;
+
+/// What the histories say about the deployed stacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LiveDeploys {
+    /// The commit that has last changed each stack, if its deploy has named one.
+    pub commits: BTreeMap<RecordKey, String>,
+    pub partial: Vec<PartialDeploy>,
+}
 
 struct StoredLog<'a> {
     client: &'a Client,
@@ -79,6 +90,39 @@ impl Client {
             stream::iter(search.candidates(&log)).map(read).buffered(READS).try_collect().await?;
         let attempts = search.choose(&log, &read, &StoredLog { client: self, storage }).await?;
         Ok(attempts.first().point(true).name())
+    }
+
+    /// Replaces a commit in a value of `rollbackTo` by the run that has deployed it to any of these stacks.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack` if the log has no such run, or several with other stacks.
+    pub async fn resolve_commit(&self, rollback_to: &str, stacks: &NamedStacks) -> Result<String> {
+        let storage = &self.state_storage().await?;
+        let log = self.log(storage).await?;
+        CommitSearch { app: None, stacks }
+            .resolve(rollback_to, &log, &StoredLog { client: self, storage })
+            .await
+    }
+
+    /// Returns the commits of all stacks, and the deploys that are only partly through.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn live_deploys(&self) -> Result<LiveDeploys> {
+        let storage = &self.state_storage().await?;
+        let log = &self.log(storage).await?;
+        let reader = &StoredLog { client: self, storage };
+
+        let read = async |stack: &RecordKey| {
+            Result::Ok(live_commit(stack, log, reader).await?.map(|commit| (stack.clone(), commit)))
+        };
+        let commits: Vec<_> =
+            stream::iter(log.histories.keys()).map(read).buffered(READS).try_collect().await?;
+
+        Ok(LiveDeploys {
+            commits: commits.into_iter().flatten().collect(),
+            partial: partial_deploys(log, reader).await?,
+        })
     }
 
     /// Returns the stacks that the input of a run has chosen. `rollback_to` names the run as `rollbackTo` does.

@@ -42,7 +42,7 @@ pub use error::{Error, Result};
 pub use expired::ExpiredStack;
 pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
-pub use history::{EntryStatus, Fate, HistoryItem};
+pub use history::{EntryStatus, Fate, HistoryItem, LiveDeploys};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use profile::{config, config_of_profile, sign_in_may_prompt};

@@ -21,6 +21,7 @@ mod cdk_users;
 mod changed_secrets;
 mod code_updates;
 mod command;
+mod commits;
 mod custom;
 mod drift;
 mod early_creates;

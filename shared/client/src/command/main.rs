@@ -42,6 +42,7 @@ mod show;
 mod stacks;
 mod stage;
 mod standby;
+mod status;
 mod storage;
 mod synthesis;
 mod terminal;
@@ -248,7 +249,7 @@ async fn run(command: Command, given: Output, terminal: &Terminal) -> Result<Exi
         Command::State(storage::State::Info) => storage::info(output, terminal).await,
         Command::Adopt(arguments) => Box::pin(arguments.run(output, terminal)).await,
         Command::Release(arguments) => Box::pin(arguments.run(output, terminal)).await,
-        Command::Status => stacks::status(output, terminal).await,
+        Command::Status => Box::pin(status::run(output, terminal)).await,
         Command::Outputs(arguments) => arguments.run(output, terminal).await,
         Command::Uses(arguments) => arguments.uses(output, terminal).await,
         Command::Graph(arguments) => arguments.run(output, terminal).await,

@@ -25,8 +25,8 @@ pub struct Rollback {
     /// The names or construct paths of stacks, or patterns; defaults to all stacks of the deploy
     #[arg(value_parser = crate::select::stack_argument)]
     stacks: Vec<String>,
-    /// The run to go back to, or `RUN~1` for the state just before that run; by default the last deploy is undone
-    #[arg(long, value_name = "RUN")]
+    /// The run or the commit to go back to, with `~1` for the state just before it; by default the last deploy is undone
+    #[arg(long, value_name = "RUN | COMMIT")]
     to: Option<String>,
     /// The app whose last deploy is undone; defaults to `appName` in `cdk.json`, or else the app in this folder, or else your own last deploy is meant
     #[arg(long, value_name = "NAME")]
@@ -112,22 +112,20 @@ impl Rollback {
         let patterns: Vec<String> =
             app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name).collect();
         let region = self.region.as_deref().map(str::parse).transpose()?;
-        let is_empty = patterns.is_empty();
-        let stacks = NamedStacks { patterns, region };
-        match &self.to {
-            _ if is_empty => Err(Error::of(Code::StackNotFound, "the app has no stacks")),
-            None => client.before_last_deploy(stacks).await,
-            Some(rollback_to)
-                if client.stacks_of_deploy(rollback_to).await?.iter().any(|key| stacks.have(key)) =>
-            {
-                Ok(rollback_to.clone())
-            }
-            Some(rollback_to) => Err(Error::of(
-                Code::CannotRollBack,
-                format!("`{rollback_to}` is not a deploy of the app in this folder"),
-            )
-            .hint("run the command in the folder of its own app, or name the stacks")),
+        if patterns.is_empty() {
+            return Err(Error::of(Code::StackNotFound, "the app has no stacks"));
         }
+
+        let stacks = NamedStacks { patterns, region };
+        let Some(given) = &self.to else { return client.before_last_deploy(stacks).await };
+        let rollback_to = client.resolve_commit(given, &stacks).await?;
+        if client.stacks_of_deploy(&rollback_to).await?.iter().any(|key| stacks.have(key)) {
+            return Ok(rollback_to);
+        }
+
+        let message = format!("`{given}` is not a deploy of the app in this folder");
+        Err(Error::of(Code::CannotRollBack, message)
+            .hint("run the command in the folder of its own app, or name the stacks"))
     }
 
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {

@@ -140,6 +140,14 @@ impl DeploySummary {
         self.stacks.iter().map(LoggedStack::key).collect()
     }
 
+    /// Whether a later run has the stacks that this one was to change. The app may no longer have one that was to be created or pruned.
+    pub(crate) fn is_covered_by(&self, later: &Self) -> bool {
+        let stacks = later.keys();
+        let mut staying = self.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
+
+        staying.all(|stack| stacks.contains(&stack.key())) && !stacks.is_disjoint(&self.keys())
+    }
+
     /// Parses the object at the [place](LoggedRun::place) of a run.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
-use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
+use crate::run::documents::deploy_summary::DeploySummary;
 use crate::run::documents::history::StoredEntry;
 use crate::state::Record;
 use crate::text::format_time;
@@ -210,20 +210,15 @@ impl<'l> Attempts<'l> {
 
 /// Whether a deploy between an incomplete run and a later one has found nothing to change in the stacks that the first was to change.
 /// The app has then dropped what had failed, and kept the rest.
-async fn is_confirmed<R: LogReader>(
+pub(super) async fn is_confirmed<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
     later: &LoggedRun,
     log: &Log,
     reader: &R,
 ) -> Result<bool, R::Error> {
-    // The app may no longer have a stack that the run was to create or to prune.
-    let staying = summary.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
-    let staying: BTreeSet<RecordKey> = staying.map(LoggedStack::key).collect();
-
     for unchanged in log.confirmations_between(run, later) {
-        let stacks = reader.read_summary(unchanged).await?.keys();
-        if stacks.is_superset(&staying) && !stacks.is_disjoint(&summary.keys()) {
+        if summary.is_covered_by(&reader.read_summary(unchanged).await?) {
             return Ok(true);
         }
     }
@@ -246,7 +241,7 @@ fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<(&'l RecordKey, &'l Entr
 
 /// Whether all stacks of a run have published. The histories tell that for a run that has ended before it could note it, and for one
 /// of an earlier version of cdkd. Where they leave a doubt, only the latter counts as complete.
-async fn is_complete<R: LogReader>(
+pub(super) async fn is_complete<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
     log: &Log,
@@ -285,7 +280,7 @@ async fn is_complete<R: LogReader>(
 }
 
 /// Returns what the next run would find.
-fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
+pub(super) fn present_revision(stack: &RecordKey, body: Option<&[u8]>) -> Before {
     match body.map(|body| Record::parse(body, stack)) {
         None => Before::New,
         Some(Err(_)) => Before::Other,

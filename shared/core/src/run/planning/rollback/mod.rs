@@ -5,6 +5,8 @@
 //! 3. [`resources`] decides which resources each of them gets.
 
 pub mod attempts;
+pub mod commits;
+pub mod live;
 pub mod resources;
 pub mod selection;
 pub mod target;

@@ -1,0 +1,221 @@
+//! `status` lists the deployed stacks, and says what is unfinished in them.
+
+use std::collections::BTreeSet;
+
+use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Result, StackState};
+use cdkd_core::name::RecordKey;
+use cdkd_core::references::abridged;
+use cdkd_core::references::picture::PictureView;
+use cdkd_core::run::planning::rollback::live::PartialDeploy;
+use cdkd_core::text::one_line;
+use serde_json::{Value, json};
+
+use crate::account::connect;
+use crate::follow::now;
+use crate::readers::OutputReads;
+use crate::terminal::{Color, Terminal, date, span, table};
+use crate::{Output, print, show};
+
+/// How many stacks or resources a line names.
+const NAMED: usize = 10;
+
+pub async fn run(output: &Output, terminal: &Terminal) -> Result<()> {
+    let client = connect(output, terminal).await?;
+    if output.print {
+        let line = "aws cloudformation describe-stacks --stack-name cdkd --query 'Stacks[0].Outputs'";
+        print::command(output, terminal, line);
+        print::command(output, terminal, "aws s3 ls --recursive s3://STATE-BUCKET/STATE-PREFIX/");
+        return Ok(());
+    }
+
+    let stacks = client.stacks().await?;
+    let details = Box::pin(Details::read(&client, &stacks, terminal)).await;
+    if output.json {
+        let rows: Value = stacks.iter().map(|stack| details.json_row(stack)).collect();
+        terminal.print(&format!("{rows:#}"));
+        return Ok(());
+    }
+    if stacks.is_empty() {
+        terminal.note("no stack is deployed");
+        return Ok(());
+    }
+
+    let rows: Vec<_> = stacks.iter().map(|stack| details.table_row(stack, terminal)).collect();
+    terminal.print(&table(&rows));
+
+    let of_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
+    for remark in of_deploys.chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
+        terminal.print(&one_line(&remark));
+    }
+    Ok(())
+}
+
+/// What a listing of the state bucket does not tell.
+struct Details {
+    graph: PictureView,
+    reads: OutputReads,
+    endings: Endings,
+    deploys: LiveDeploys,
+    expired: Vec<ExpiredStack>,
+}
+
+impl Details {
+    async fn read(client: &Client, stacks: &[DeployedStack], terminal: &Terminal) -> Self {
+        let (graph, endings, deploys) =
+            futures::join!(client.graph("json"), client.endings(), client.live_deploys());
+        let graph = or_note(graph, "retired exports and outdated readers", terminal);
+        let endings = or_note(endings, "incomplete destroys, pending deletes and expiries", terminal);
+
+        // A run that is in progress may yet finish.
+        let mut deploys = or_note(deploys, "commits", terminal);
+        deploys.partial.retain(|deploy| {
+            !stacks
+                .iter()
+                .any(|stack| stack.state == StackState::Locked && deploy.unfinished.contains(&stack.key))
+        });
+
+        let mut expired = Vec::new();
+        if endings.expiring.values().any(|end| *end <= now() / 1000) {
+            expired =
+                or_note(client.expired_stacks(now()).await, "the reasons why expired stacks stay", terminal);
+        }
+
+        let reads = OutputReads::parse(&graph).unwrap_or_default();
+        Self { graph: serde_json::from_str(&graph).unwrap_or_default(), reads, endings, deploys, expired }
+    }
+
+    fn state(&self, stack: &DeployedStack) -> (Color, &'static str) {
+        match stack.state {
+            StackState::Locked => (Color::Yellow, stack.state.name()),
+            _ if self.endings.partly_destroyed.contains(&stack.key) => (Color::Red, "destroy incomplete"),
+            StackState::DeployFailed => (Color::Red, stack.state.name()),
+            StackState::Deployed => (Color::Green, stack.state.name()),
+        }
+    }
+
+    /// Pending deletes are not shown while a run works on the stack, or if its destroy is incomplete.
+    fn pending_deletes(&self, stack: &DeployedStack) -> Option<&BTreeSet<String>> {
+        let is_idle =
+            stack.state != StackState::Locked && !self.endings.partly_destroyed.contains(&stack.key);
+        if is_idle { self.endings.pending_deletes.get(&stack.key) } else { None }
+    }
+
+    fn partial_deploy(&self, key: &RecordKey) -> Option<&PartialDeploy> {
+        self.deploys
+            .partial
+            .iter()
+            .find(|deploy| deploy.finished.contains(key) || deploy.unfinished.contains(key))
+    }
+
+    fn expired(&self, key: &RecordKey) -> Option<&ExpiredStack> {
+        self.expired.iter().find(|stack| stack.key == *key)
+    }
+
+    fn json_row(&self, stack: &DeployedStack) -> Value {
+        let key = &stack.key;
+        let (_, state) = self.state(stack);
+        let mut row =
+            json!({ "stack": key.stack, "region": key.region, "state": state, "changed": stack.changed });
+
+        let optional_fields = [
+            ("commit", json!(self.deploys.commits.get(key))),
+            ("incompleteRun", json!(self.partial_deploy(key).map(|deploy| &deploy.run))),
+            ("expires", json!(self.endings.expiring.get(key))),
+            ("staysBecause", json!(self.expired(key).map(|expired| &expired.reason))),
+            ("pendingDeletes", json!(self.pending_deletes(stack))),
+            ("retired", json!(self.graph.retired(key))),
+            ("outdatedReads", json!(self.reads.outdated_in(key))),
+        ];
+        for (name, value) in optional_fields {
+            if !value.is_null() && value != json!([]) {
+                row[name] = value;
+            }
+        }
+        row
+    }
+
+    fn table_row(&self, stack: &DeployedStack, terminal: &Terminal) -> Vec<String> {
+        let key = &stack.key;
+        let now = now() / 1000;
+
+        let mut cells = vec![
+            key.stack.to_string(),
+            key.region.to_string(),
+            format!("changed {} ago", span(now - stack.changed)),
+        ];
+        if !self.deploys.commits.is_empty() {
+            cells.push(
+                self.deploys
+                    .commits
+                    .get(key)
+                    .map(|commit| format!("{:.8}", one_line(commit)))
+                    .unwrap_or_default(),
+            );
+        }
+
+        let (color, state) = self.state(stack);
+        cells.push(terminal.paint_result(color, show::status(state)));
+
+        let mut notes = Vec::new();
+        if self.partial_deploy(key).is_some() {
+            notes.push(terminal.paint_result(Color::Yellow, "deploy only partly through"));
+        }
+        if let Some(&end) = self.endings.expiring.get(key) {
+            notes.push(format!("{} {}", if end > now { "expires" } else { "expired" }, date(end)));
+        }
+        cells.push(notes.join(", "));
+        cells
+    }
+
+    /// Returns the sentences about a stack that stand below the table.
+    fn remarks(&self, stack: &DeployedStack) -> Vec<String> {
+        let key = &stack.key;
+        let mut remarks = Vec::from_iter(self.expired(key).map(ExpiredStack::to_string));
+
+        if let Some(ids) = self.pending_deletes(stack) {
+            let ids: Vec<String> = ids.iter().cloned().collect();
+            remarks.push(format!(
+                "a later deploy of {key} has yet to delete old resources: {}",
+                abridged(&ids, NAMED, ", ")
+            ));
+        }
+
+        // A run may have given the stack values that it has yet to publish.
+        if stack.state != StackState::Locked {
+            for read in self.reads.outdated_in(key) {
+                let value = format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
+                remarks.push(format!("{key} reads {value}, {}", read.problem().unwrap_or_default()));
+            }
+        }
+
+        for export in self.graph.retired(key) {
+            let importers: Vec<&str> =
+                export.importers.iter().map(|importer| importer.stack.as_str()).collect();
+            let waits = if importers.is_empty() {
+                "has no importer left, and is removed by the next deploy".to_owned()
+            } else {
+                format!("waits for {}", importers.join(", "))
+            };
+            remarks.push(format!("the retired export `{}` of {key} {waits}", export.export));
+        }
+        remarks
+    }
+}
+
+/// The list of stacks is of use without any one of the details, so a failure to read it only gives a note.
+fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
+    read.unwrap_or_else(|error| {
+        terminal.note(&format!("{what} are not shown: {}", error.message));
+        T::default()
+    })
+}
+
+fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
+    let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
+    format!(
+        "the run `{}`{} has not finished {}: deploy again, or go back with `cdkdctl rollback`",
+        show::short(&deploy.run),
+        deploy.claims.as_suffix(),
+        abridged(&unfinished, NAMED, ", ")
+    )
+}

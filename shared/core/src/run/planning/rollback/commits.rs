@@ -1,0 +1,119 @@
+//! Finds the run that a Git commit stands for, because people know their commits better than the names of their runs.
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::attempts::{LogReader, is_complete};
+use super::refusal;
+use super::target::{NamedStacks, ReadRun};
+use crate::error::Error;
+use crate::name::RecordKey;
+use crate::references::abridged;
+use crate::revision::log::{BEFORE, Log, LoggedRun, owner_of};
+use crate::run::documents::deploy_summary::LoggedStack;
+
+/// How many digits of a commit are enough. Git prints as many.
+const SHORTEST: usize = 7;
+/// How many summaries are read at once.
+const IN_FLIGHT: usize = 16;
+/// How many runs, and how many stacks of each, a refusal names.
+const NAMED: usize = 5;
+
+/// The deploys among which a commit is looked for.
+pub struct CommitSearch<'s> {
+    pub app: Option<&'s str>,
+    pub stacks: &'s NamedStacks,
+}
+
+impl CommitSearch<'_> {
+    /// Replaces a commit in a value of `rollbackTo` by the name of its run. Any other value stays as it is.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack` unless one run stands for all that was deployed from the commit.
+    pub async fn resolve<R: LogReader>(
+        &self,
+        rollback_to: &str,
+        log: &Log,
+        reader: &R,
+    ) -> Result<String, R::Error> {
+        let is_before = rollback_to.ends_with(BEFORE);
+        let commit = rollback_to.trim_end_matches(BEFORE).to_ascii_lowercase();
+        let may_be_commit = commit.len() >= SHORTEST && commit.bytes().all(|digit| digit.is_ascii_hexdigit());
+        if !may_be_commit || log.find(rollback_to).is_ok() {
+            return Ok(rollback_to.to_owned());
+        }
+
+        let read = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
+        let candidates = log.runs.iter().filter(|run| self.may_mean(run));
+        let mut runs: Vec<ReadRun<'_>> =
+            stream::iter(candidates).map(read).buffered(IN_FLIGHT).try_collect().await?;
+        runs.retain(|(_, summary)| {
+            summary.claims.commit.to_ascii_lowercase().starts_with(&commit)
+                && summary.chosen().any(|stack| self.stacks.have(&stack.key()))
+        });
+
+        let Some(oldest) = runs.last() else {
+            let message =
+                format!("no stack has a run `{commit}` in its history, nor a change by that commit");
+            return Err(refusal(message)
+                .hint("`cdkdctl history` lists the runs that have changed a stack, with their commits")
+                .into());
+        };
+        let chosen = if is_before { oldest } else { newest_complete(&commit, &runs, log, reader).await? };
+
+        self.check_stands_for_all(&commit, chosen, &runs)?;
+        Ok(chosen.0.point(is_before).name())
+    }
+
+    fn may_mean(&self, run: &LoggedRun) -> bool {
+        let is_of_other_app = match (self.app, &run.owner) {
+            (Some(name), Some(owner)) => {
+                self.stacks.patterns.is_empty() && *owner != owner_of(Some(name), "")
+            }
+            _ => false,
+        };
+        run.is_deploy() && !run.changed.is_empty() && !is_of_other_app
+    }
+
+    /// A pipeline deploys one commit to each stage in a run of its own. The user has to say which of them goes back.
+    fn check_stands_for_all(
+        &self,
+        commit: &str,
+        chosen: &ReadRun<'_>,
+        runs: &[ReadRun<'_>],
+    ) -> Result<(), Error> {
+        let (_, summary) = chosen;
+        let is_covered = |key: &RecordKey| !self.stacks.have(key) || summary.stack(key).is_some();
+        let is_alike = |(run, other): &ReadRun<'_>| {
+            other.claims.commit == summary.claims.commit && run.changed.iter().all(is_covered)
+        };
+        if runs.iter().all(is_alike) {
+            return Ok(());
+        }
+
+        let mut listed = Vec::new();
+        for (run, summary) in runs {
+            let stacks: Vec<String> =
+                summary.chosen().map(LoggedStack::key).map(|key| key.stack.to_string()).collect();
+            listed.push(format!("`{}` of {}", run.name, abridged(&stacks, NAMED, ", ")));
+        }
+        let message =
+            format!("the commit `{commit}` stands for several runs: {}", abridged(&listed, NAMED, "; "));
+        Err(refusal(message).hint("name the stacks of one of them, such as `'Prod/*'`, or give `--to RUN`"))
+    }
+}
+
+async fn newest_complete<'r, 'l, R: LogReader>(
+    commit: &str,
+    runs: &'r [ReadRun<'l>],
+    log: &Log,
+    reader: &R,
+) -> Result<&'r ReadRun<'l>, R::Error> {
+    for found @ (run, summary) in runs {
+        if is_complete(run, summary, log, reader).await? {
+            return Ok(found);
+        }
+    }
+
+    let error = refusal(format!("no deploy of the commit `{commit}` has succeeded in all of its stacks"));
+    Err(error.hint(format!("`--to {commit}{BEFORE}` returns to what was deployed before it")).into())
+}

@@ -1,0 +1,145 @@
+//! Tells from the log what is live: the commit of each stack, and the deploys that are only partly through.
+
+use std::collections::BTreeSet;
+
+use super::attempts::{LogReader, is_complete, is_confirmed, present_revision};
+use crate::assembly::input::Claims;
+use crate::name::RecordKey;
+use crate::revision::history::{Before, EntryKey, RunKind};
+use crate::revision::log::{Log, LoggedRun};
+use crate::run::documents::deploy_summary::DeploySummary;
+
+/// How many later deploys of an app are read to see whether they have overtaken an incomplete one.
+const LATER_DEPLOYS: usize = 10;
+
+/// A run whose changes are live in some places, and that no later run has completed or undone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartialDeploy {
+    pub run: String,
+    pub claims: Claims,
+    /// The stacks that have published what the run has brought.
+    pub finished: BTreeSet<RecordKey>,
+    pub unfinished: BTreeSet<RecordKey>,
+}
+
+/// Returns the commit from which the present revision of a stack was deployed, also if a rollback has brought it back.
+///
+/// # Errors
+/// Returns the errors of the reader.
+pub async fn live_commit<R: LogReader>(
+    stack: &RecordKey,
+    log: &Log,
+    reader: &R,
+) -> Result<Option<String>, R::Error> {
+    let Some(history) = log.histories.get(stack) else { return Ok(None) };
+    let present = present_revision(stack, reader.read_record(stack).await?.as_deref());
+
+    // Each run has left what the next one has found.
+    let mut afterwards = &present;
+    for key in history.entries.iter().rev() {
+        if *afterwards == present && key.occasion == RunKind::Deploy {
+            let stored = reader.read_entry(stack, key).await?;
+            if !stored.is_undone && stored.entry.revision.map(Before::Revision).as_ref() == Some(&present) {
+                return Ok(Some(stored.entry.claims.commit).filter(|commit| !commit.is_empty()));
+            }
+        }
+        afterwards = &key.before;
+    }
+    Ok(None)
+}
+
+/// Returns the deploys that are only partly through, the newest first. Those that are still running are among them.
+///
+/// # Errors
+/// Returns the errors of the reader.
+pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<PartialDeploy>, R::Error> {
+    let mut found = Vec::new();
+
+    for run in log.runs.iter().filter(|run| !log.is_marked_complete(run)) {
+        // A retry that has been undone leaves the stacks as this run has left them.
+        let is_recent = |stack: &RecordKey| !has_complete_run_since(stack, run, log);
+        if run.kind == RunKind::Redeploy || !run.changed.iter().any(is_recent) {
+            continue;
+        }
+
+        let summary = reader.read_summary(run).await?;
+        if is_complete(run, &summary, log, reader).await? || is_overtaken(run, &summary, log, reader).await? {
+            continue;
+        }
+        found.extend(what_is_left(run, summary, log, reader).await?);
+    }
+    Ok(found)
+}
+
+fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [EntryKey] {
+    let entries = log.histories.get(stack).map(|history| history.entries.as_slice()).unwrap_or_default();
+    entries.split_at(entries.partition_point(|entry| entry.at < run.at)).1
+}
+
+fn has_complete_run_since(stack: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
+    let entries = entries_since(stack, run, log).iter();
+    let mut chosen = entries.filter(|entry| !matches!(entry.occasion, RunKind::Redeploy | RunKind::Follow));
+    chosen.any(|entry| log.run_of(entry).is_some_and(|later| log.is_marked_complete(later)))
+}
+
+/// Whether a later deploy has had all stacks that this one was to change, and has succeeded.
+async fn is_overtaken<R: LogReader>(
+    run: &LoggedRun,
+    summary: &DeploySummary,
+    log: &Log,
+    reader: &R,
+) -> Result<bool, R::Error> {
+    let later =
+        log.runs.iter().filter(|later| later.at > run.at && later.is_deploy() && later.owner == run.owner);
+    for later in later.filter(|later| log.is_marked_complete(later)).take(LATER_DEPLOYS) {
+        if summary.is_covered_by(&reader.read_summary(later).await?) {
+            return Ok(true);
+        }
+    }
+
+    let end_of_log = LoggedRun { at: i64::MAX, ..run.clone() };
+    is_confirmed(run, summary, &end_of_log, log, reader).await
+}
+
+/// Returns how far an incomplete run has come, unless nothing of it is live, or nothing is missing any more.
+async fn what_is_left<R: LogReader>(
+    run: &LoggedRun,
+    summary: DeploySummary,
+    log: &Log,
+    reader: &R,
+) -> Result<Option<PartialDeploy>, R::Error> {
+    let mut finished = BTreeSet::new();
+    let mut unfinished = BTreeSet::new();
+    let mut is_live = false;
+
+    for planned in &summary.stacks {
+        let stack = planned.key();
+        if !planned.changes && !run.changed.contains(&stack) || has_complete_run_since(&stack, run, log) {
+            continue;
+        }
+        let Some(key) = entries_since(&stack, run, log).first().filter(|key| run.point(true).is_of(key))
+        else {
+            unfinished.insert(stack);
+            continue;
+        };
+
+        let stored = reader.read_entry(&stack, key).await?;
+        let present = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
+        if !stored.is_undone && present == stored.entry.revision.map_or(Before::New, Before::Revision) {
+            is_live = true;
+            finished.insert(stack);
+        } else if present == key.before {
+            is_live |= !stored.is_undone;
+            unfinished.insert(stack);
+        }
+    }
+
+    let is_partial = is_live && !unfinished.is_empty();
+    Ok(is_partial.then(|| PartialDeploy {
+        run: run.name.clone(),
+        claims: summary.claims,
+        finished,
+        unfinished,
+    }))
+}
