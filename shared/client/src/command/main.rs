@@ -16,6 +16,7 @@ mod cdk_flags;
 mod deploy;
 mod destroy;
 mod estimate;
+mod file_changes;
 mod find_package;
 mod follow;
 mod history;

@@ -1,6 +1,6 @@
 //! `watch` deploys an app whenever its files change, and shows the logs of its functions in between.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, SystemTime};
 
 use cdkd_client::{Client, Error, FunctionLogs, Result};
 use cdkd_core::Code;
@@ -8,14 +8,13 @@ use cdkd_core::run::reports::result::ResultView;
 
 use crate::Output;
 use crate::deploy::Deploy;
+use crate::file_changes::FileChanges;
 use crate::follow::now;
 use crate::interrupt::Interrupts;
 use crate::standby::Standby;
 use crate::terminal::{Color, Terminal};
-use crate::watched_files::{Stamps, WatchedFiles, changed};
+use crate::watched_files::WatchedFiles;
 
-/// The time between two polls of the files. They have to stay the same for as long, because an editor may save several.
-const FILES: Duration = Duration::from_millis(100);
 /// The time between two polls of the logs.
 const LOGS: Duration = Duration::from_secs(2);
 
@@ -28,9 +27,8 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
     }
     let outputs_file = deploy.outputs_file(&app.settings)?;
     let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(outputs_file.as_deref()).collect();
-    let files = WatchedFiles::new(&app.settings, &written)?;
+    let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
     let mut logs = Logs { functions: FunctionLogs::since(now()), client: None, failure: None };
-    let mut deployed = files.stamps();
     let standby = Standby::default();
     let mut earlier = None;
     loop {
@@ -44,8 +42,10 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
             Err(error) if error.is(Code::StillRunning) => return Err(error),
             Err(error) => terminal.show_error(&error),
         }
+
+        let idle_since = SystemTime::now();
         terminal.clear();
-        terminal.announce(&format!("watching {} files; Ctrl-C ends it", deployed.len()));
+        terminal.announce(&format!("watching {} files; Ctrl-C ends it", changes.count()));
         let interrupts = Interrupts::catch();
         // The settings are read again, because the user may have changed the command of the app.
         if let Ok(app) = deploy.planning.selection.of.app() {
@@ -56,44 +56,32 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
             if let Some((client, result)) = to_follow {
                 logs.add(client, &result, terminal).await;
             }
-            next_change(&files, &deployed, &mut logs, terminal).await
+            next_change(&mut changes, idle_since, &mut logs, terminal).await
         };
-        deployed = tokio::select! {
-            stamps = Box::pin(waiting) => stamps,
+        tokio::select! {
+            file = Box::pin(waiting) => terminal.announce(&format!("{} has changed", file?)),
             () = interrupts.pressed() => {
                 // This ends the prepared synthesis, and removes its folder.
                 drop(standby);
                 Interrupts::end_command();
                 return Ok(());
             }
-        };
+        }
     }
 }
 
 /// Waits until files have changed and stay as they are, and shows the logs until then.
 async fn next_change(
-    files: &WatchedFiles,
-    deployed: &Stamps,
+    changes: &mut FileChanges,
+    idle_since: SystemTime,
     logs: &mut Logs,
     terminal: &Terminal,
-) -> Stamps {
-    let mut last = files.stamps();
-    let mut next_logs = Instant::now();
+) -> Result<String> {
     loop {
-        tokio::time::sleep(FILES).await;
-        let stamps = files.stamps();
-        match changed(deployed, &stamps) {
-            Some(file) if stamps == last => {
-                terminal.announce(&format!("{file} has changed"));
-                return stamps;
-            }
-            None if Instant::now() >= next_logs => {
-                logs.show(terminal).await;
-                next_logs = Instant::now() + LOGS;
-            }
-            _ => {}
+        match tokio::time::timeout(LOGS, changes.next(idle_since)).await {
+            Ok(file) => return file,
+            Err(_) => logs.show(terminal).await,
         }
-        last = stamps;
     }
 }
 

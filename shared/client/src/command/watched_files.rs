@@ -1,21 +1,19 @@
 //! Finds the files of an app that `watch` looks at, as the key `watch` of `cdk.json` says.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf, absolute};
+use std::path::{Component, Path, PathBuf, absolute};
 use std::time::SystemTime;
 
 use cdkd_client::Result;
-use cdkd_core::assembly::glob::glob_matches;
+use flate2::CrcReader;
+use globset::{GlobBuilder, GlobMatcher};
 use serde::Deserialize;
 
 use crate::settings::{Settings, unusable};
 
 /// Hidden files, dependencies, and what tools write while they synthesize.
 const ALWAYS_EXCLUDED: [&str; 4] = ["**/.*", "**/node_modules", "**/__pycache__", "cdk.context.json"];
-
-/// The time of the last change and the size of each file, by its path in the app.
-pub type Stamps = BTreeMap<String, (Option<SystemTime>, u64)>;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -32,21 +30,116 @@ enum Patterns {
 }
 
 fn list(patterns: Option<Patterns>) -> Vec<String> {
-    let all = match patterns {
+    match patterns {
         None => Vec::new(),
         Some(Patterns::One(pattern)) => vec![pattern],
         Some(Patterns::Several(patterns)) => patterns,
-    };
-    all.iter().map(|pattern| pattern.trim_start_matches("./").trim_end_matches('/').to_owned()).collect()
+    }
+}
+
+/// A pattern, split where its wildcards begin.
+#[derive(Debug)]
+struct Pattern {
+    base: PathBuf,
+    /// What a path has to match below `base`. Without wildcards, `base` itself is meant.
+    glob: Option<GlobMatcher>,
+}
+
+impl Pattern {
+    fn parse(text: &str, app: &Path) -> Result<Self> {
+        let refusal = |why: &str| unusable(app, &format!("`watch` has the pattern `{text}`: {why}"));
+        if text.starts_with('!') || ["!(", "@(", "+(", "*(", "?("].iter().any(|group| text.contains(group)) {
+            return Err(refusal("write alternatives as `{a,b}`, and put what is not meant into `exclude`"));
+        }
+
+        let Some(wildcard) = text.find(['*', '?', '{', '[']) else {
+            return Ok(Self { base: normalized(&app.join(text)), glob: None });
+        };
+        let (base, rest) = text.split_at(text[..wildcard].rfind('/').map_or(0, |slash| slash + 1));
+        let glob = GlobBuilder::new(rest.trim_end_matches('/'))
+            .literal_separator(true)
+            .empty_alternates(true)
+            .build();
+        let glob = glob.map_err(|error| refusal(&error.kind().to_string()))?;
+
+        Ok(Self { base: normalized(&app.join(base)), glob: Some(glob.compile_matcher()) })
+    }
+
+    /// An exclusion that begins with `**/` also applies outside of the app.
+    fn parse_exclusion(text: &str, app: &Path) -> Result<Self> {
+        let pattern = Self::parse(text, app)?;
+        let Some(root) = app.ancestors().last() else { return Ok(pattern) };
+
+        // Folders above the app must not match, so this holds only if the rest of the pattern is one name.
+        let is_name =
+            text.strip_prefix("**/").is_some_and(|rest| !rest.trim_end_matches("/**").contains('/'));
+        if is_name { Self::parse(text.trim_end_matches("/**"), root) } else { Ok(pattern) }
+    }
+
+    fn matches(&self, path: &Path) -> bool {
+        match &self.glob {
+            Some(glob) => path
+                .strip_prefix(&self.base)
+                .is_ok_and(|below| below != Path::new("") && glob.is_match(below)),
+            None => path == self.base,
+        }
+    }
+}
+
+/// Resolves `..` without asking the file system, because the path may not exist yet.
+fn normalized(path: &Path) -> PathBuf {
+    let mut normalized = PathBuf::new();
+    for component in path.components() {
+        if component == Component::ParentDir {
+            normalized.pop();
+        } else {
+            normalized.push(component);
+        }
+    }
+    normalized
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileState {
+    pub modified: Option<SystemTime>,
+    size: u64,
+    checksum: u32,
+}
+
+impl FileState {
+    /// Reads the content only if the file has been written since the `earlier` look.
+    fn read(path: &Path, earlier: Option<&Self>) -> Option<Self> {
+        let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
+        let modified = metadata.modified().ok();
+        if let Some(earlier) =
+            earlier.filter(|earlier| earlier.modified == modified && earlier.size == metadata.len())
+        {
+            return Some(*earlier);
+        }
+
+        let mut content = CrcReader::new(fs::File::open(path).ok()?);
+        let size = std::io::copy(&mut content, &mut std::io::sink()).ok()?;
+        Some(Self { modified, size, checksum: content.crc().sum() })
+    }
+
+    pub const fn content(&self) -> (u64, u32) {
+        (self.size, self.checksum)
+    }
+}
+
+/// The watched files at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    pub files: BTreeMap<PathBuf, FileState>,
+    /// The folders in which such a file may change or appear.
+    pub folders: BTreeSet<PathBuf>,
 }
 
 #[derive(Debug)]
 pub struct WatchedFiles {
-    folder: PathBuf,
-    include: Vec<String>,
-    exclude: Vec<String>,
-    /// What a deploy writes.
-    written: Vec<PathBuf>,
+    pub app: PathBuf,
+    include: Vec<Pattern>,
+    exclude: Vec<Pattern>,
 }
 
 impl WatchedFiles {
@@ -54,56 +147,72 @@ impl WatchedFiles {
     pub fn new(settings: &Settings, written: &[&Path]) -> Result<Self> {
         let form = "an object with the patterns `include` and `exclude`";
         let setting: Setting = settings.get("watch", form)?.unwrap_or_default();
-        let include = list(setting.include);
-        let mut exclude = list(setting.exclude);
-        let is_unknown = |pattern: &&String| {
-            pattern.contains(['{', '[', '!']) || pattern.starts_with(['/']) || pattern.starts_with("..")
+        let full = |path: &Path| {
+            absolute(path).map(|path| normalized(&path)).map_err(|error| unusable(path, &error))
         };
-        if let Some(pattern) = include.iter().chain(&exclude).find(is_unknown) {
-            let why = format!(
-                "`watch` has the pattern `{pattern}`; a pattern is a path in this folder, with `*`, `**` and `?`"
-            );
-            return Err(unusable(&settings.folder, &why));
+        let app = full(&settings.folder)?;
+
+        let mut include = Vec::new();
+        for text in list(setting.include) {
+            include.push(Pattern::parse(&text, &app)?);
         }
-        exclude.extend(ALWAYS_EXCLUDED.map(str::to_owned));
-        let full = |path: &Path| absolute(path).map_err(|error| unusable(path, &error));
-        let written = written.iter().map(|path| full(path)).collect::<Result<_>>()?;
-        Ok(Self { folder: full(&settings.folder)?, include, exclude, written })
+        if include.is_empty() {
+            include.push(Pattern { base: app.clone(), glob: None });
+        }
+
+        let mut exclude = Vec::new();
+        for text in list(setting.exclude).iter().map(String::as_str).chain(ALWAYS_EXCLUDED) {
+            exclude.push(Pattern::parse_exclusion(text, &app)?);
+        }
+        for path in written {
+            exclude.push(Pattern { base: full(path)?, glob: None });
+        }
+
+        Ok(Self { app, include, exclude })
     }
 
-    /// Looks at all files. One that vanishes meanwhile is left out. Links to folders are not followed, because they may form a circle.
-    pub fn stamps(&self) -> Stamps {
-        let mut stamps = Stamps::new();
-        let mut folders = vec![(self.folder.clone(), String::new(), self.include.is_empty())];
-        while let Some((folder, prefix, is_included)) = folders.pop() {
-            for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-                let path = entry.path();
-                let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
-                if self.written.contains(&path) || self.exclude.iter().any(|pattern| matches(pattern, &name))
-                {
-                    continue;
+    /// Looks at all files. One that vanishes meanwhile is left out.
+    pub fn snapshot(&self, earlier: &Snapshot) -> Snapshot {
+        let mut snapshot = Snapshot::default();
+        for pattern in &self.include {
+            self.add_matches(pattern, earlier, &mut snapshot);
+        }
+        snapshot
+    }
+
+    fn add_matches(&self, pattern: &Pattern, earlier: &Snapshot, snapshot: &mut Snapshot) {
+        let base = &pattern.base;
+        if base.ancestors().take_while(|path| !self.app.starts_with(path)).any(|path| self.is_excluded(path))
+        {
+            return;
+        }
+        // The base may be a file, or be created later.
+        snapshot.folders.extend(base.ancestors().find(|path| path.is_dir()).map(Path::to_owned));
+
+        let mut paths = vec![(base.clone(), false)];
+        while let Some((path, is_in_match)) = paths.pop() {
+            let is_included = is_in_match || pattern.matches(&path);
+            let is_link = path.is_symlink();
+
+            // Links to folders are followed only where the pattern names them, because they may form a circle.
+            if path.is_dir() && (!is_link || path == *base) {
+                let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
+                paths.extend(
+                    entries.filter(|entry| !self.is_excluded(entry)).map(|entry| (entry, is_included)),
+                );
+                snapshot.folders.insert(path);
+            } else if is_included && let Some(state) = FileState::read(&path, earlier.files.get(&path)) {
+                if is_link && let Ok(target) = path.canonicalize() {
+                    snapshot.folders.extend(target.parent().map(Path::to_owned));
                 }
-                let is_included = is_included || self.include.iter().any(|pattern| matches(pattern, &name));
-                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    folders.push((path, name + "/", is_included));
-                } else if is_included && let Ok(file) = fs::metadata(path) {
-                    stamps.insert(name, (file.modified().ok(), file.len()));
-                }
+                snapshot.files.insert(path, state);
             }
         }
-        stamps
     }
-}
 
-/// Whether a pattern matches a path. `**/` may also stand for no folder at all.
-fn matches(pattern: &str, path: &str) -> bool {
-    let without = |at: usize| format!("{}{}", &pattern[..at], &pattern[at + "**/".len()..]);
-    glob_matches(pattern, path) || pattern.match_indices("**/").any(|(at, _)| matches(&without(at), path))
-}
-
-/// Returns a file that is new, changed or gone.
-pub fn changed<'s>(before: &'s Stamps, after: &'s Stamps) -> Option<&'s str> {
-    before.keys().chain(after.keys()).find(|name| before.get(*name) != after.get(*name)).map(String::as_str)
+    fn is_excluded(&self, path: &Path) -> bool {
+        self.exclude.iter().any(|pattern| pattern.matches(path))
+    }
 }
 
 #[cfg(test)]
@@ -114,14 +223,18 @@ mod tests {
     use crate::settings::write;
 
     fn watched(setting: &Value) -> Result<String> {
-        let app = tempfile::tempdir().unwrap();
-        for file in "app.ts app.js lib/a/b.ts lib/a/b.js test/t.ts cdk.out/x out.json .git/HEAD lib/.b.ts.swp lib/node_modules/m/i.ts".split(' ') {
-            write(&app.path().join(file), "").unwrap();
+        let root = tempfile::tempdir().unwrap();
+        let app = root.path().join("app");
+        for file in "app.ts app.js lib/a/b.ts lib/a/b.js test/t.ts cdk.out/x out.json .git/HEAD lib/.b.ts.swp lib/node_modules/m/i.ts ../shared/s.ts ../shared/s.js ../shared/node_modules/n.ts".split(' ') {
+            write(&app.join(file), "").unwrap();
         }
-        write(&app.path().join("cdk.json"), &json!({ "watch": setting }).to_string()).unwrap();
-        let written = [app.path().join("cdk.out"), app.path().join("./out.json")];
-        let files = WatchedFiles::new(&Settings::of(app.path())?, &[&written[0], &written[1]])?;
-        Ok(files.stamps().into_keys().collect::<Vec<_>>().join(" "))
+        write(&app.join("cdk.json"), &json!({ "watch": setting }).to_string()).unwrap();
+        let written = [app.join("cdk.out"), app.join("./out.json")];
+        let files = WatchedFiles::new(&Settings::of(&app)?, &[&written[0], &written[1]])?;
+        let name = |path: PathBuf| {
+            path.strip_prefix(&app).or(path.strip_prefix(&root)).unwrap().display().to_string()
+        };
+        Ok(files.snapshot(&Snapshot::default()).files.into_keys().map(name).collect::<Vec<_>>().join(" "))
     }
 
     #[test]
@@ -131,13 +244,19 @@ mod tests {
             (json!({ "include": ["**"], "exclude": ["cdk*.json", "**/*.js", "test"] }), "app.ts lib/a/b.ts"),
             (json!({ "include": "./lib/" }), "lib/a/b.js lib/a/b.ts"),
             (json!({ "include": "lib/**/a/*.ts" }), "lib/a/b.ts"),
+            (json!({ "include": "lib/**/*.{ts,js}" }), "lib/a/b.js lib/a/b.ts"),
+            (json!({ "include": ["app.[t]s", "../shared/**"], "exclude": "**/*.js" }), "app.ts shared/s.ts"),
+            (
+                json!({ "include": ["app.ts", "lib/a", "later/**"], "exclude": ["lib", "**/app/**"] }),
+                "app.ts",
+            ),
         ];
         for (setting, files) in table {
             assert_eq!(watched(&setting).unwrap(), files, "{setting}");
         }
         for wrong in [
-            json!({ "include": "*.{ts,js}" }),
-            json!({ "include": "../lib" }),
+            json!({ "include": "*.{ts,js" }),
+            json!({ "include": "*.+(ts|js)" }),
             json!({ "includes": [] }),
             json!("lib"),
         ] {
