@@ -19,6 +19,7 @@ mod estimate;
 mod file_changes;
 mod find_package;
 mod follow;
+mod help;
 mod history;
 mod installation;
 mod interrupt;
@@ -60,7 +61,7 @@ use std::process::ExitCode;
 use cdkd_client::Result;
 use cdkd_core::input::options::LONGEST_WAIT;
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::settings::Settings;
@@ -114,9 +115,8 @@ enum Command {
     /// Deploys an app, or some of its stacks
     Deploy(deploy::Deploy),
     /// Deploys an app whenever its files change, and shows its logs
-    #[command(mut_arg("plan", |argument| argument.hide(true)), mut_arg("dry_run", |argument| argument.hide(true)), mut_arg("watch", |argument| argument.hide(true)))]
     Watch(deploy::Deploy),
-    /// Shows what a deploy would change
+    /// Shows what a deploy would change; also called `diff`
     #[command(visible_alias = "diff")]
     Plan(plan::Plan),
     /// Returns stacks to an earlier deploy, without their app
@@ -125,7 +125,7 @@ enum Command {
     History(history::History),
     /// Destroys stacks
     Destroy(destroy::Destroy),
-    /// Lists the stacks of an app
+    /// Lists the stacks of an app; also called `ls`
     #[command(visible_alias = "ls")]
     List(select::List),
     /// Synthesizes an app with `cdk synth`
@@ -198,11 +198,15 @@ async fn main() -> ExitCode {
     }
 }
 
+fn command() -> clap::Command {
+    help::arrange(Arguments::command())
+}
+
 /// Parses a command line, which may be one for the CDK command line tool.
 fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Arguments, clap::Error> {
     let translated = cdk_arguments::translate(&Arguments::command(), line)
         .map_err(|refusal| clap::Error::raw(ErrorKind::UnknownArgument, format!("{refusal}\n")))?;
-    let mut arguments = Arguments::try_parse_from(translated.own)?;
+    let mut arguments = Arguments::from_arg_matches(&command().try_get_matches_from(translated.own)?)?;
     arguments.output.for_cdk = translated.for_cdk;
     Ok(arguments)
 }
@@ -303,7 +307,7 @@ mod tests {
     #[test]
     fn the_help_has_all_commands_and_fits_a_terminal() {
         Arguments::command().debug_assert();
-        let help = Arguments::command().term_width(80).render_help().to_string();
+        let help = command().term_width(80).render_long_help().to_string();
         let names = Arguments::command()
             .get_subcommands()
             .map(|command| format!("  {} ", command.get_name()))
@@ -316,9 +320,14 @@ mod tests {
 
     #[test]
     fn the_generated_page_of_commands_is_current() {
-        let root = Arguments::command();
+        let root = command();
         let help = |command: &clap::Command, template: &'static str| {
-            let mut command = command.clone().term_width(120).disable_help_flag(true).help_template(template);
+            let is_root = command.get_name() == root.get_name();
+            let mut command = command.clone().term_width(120).help_template(template).mut_args(|option| {
+                let is_hidden =
+                    option.is_hide_set() || !is_root && option.get_help_heading() == Some("Global options");
+                option.hide_short_help(false).hide(is_hidden)
+            });
             command.render_help().to_string().lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
         };
         let mut page = format!(
@@ -326,11 +335,11 @@ mod tests {
              `--version` takes no command, and every command has the other options:\n\n```\n{}\n```\n",
             help(&root, "{options}")
         );
-        for command in root.get_subcommands() {
+        for command in root.get_subcommands().filter(|command| command.get_name() != "help") {
             let names: Vec<&str> =
                 [command.get_name()].into_iter().chain(command.get_all_aliases()).collect();
             let about = command.get_about().unwrap();
-            let usage = help(command, "Usage: cdkdctl {usage}\n\n{all-args}");
+            let usage = help(command, "Usage: {usage}\n\n{all-args}");
             writeln!(page, "\n## {}\n\n{about}.\n\n```\n{usage}\n```", names.join(", ")).unwrap();
         }
         workspace::check_generated("docs/cdkdctl.md", &page).unwrap();

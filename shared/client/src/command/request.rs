@@ -84,7 +84,7 @@ pub struct PlanArguments {
     /// The same as `--recreate`, which calls the service directly where cdkd can
     #[arg(long, value_name = "PATH | LOGICAL_ID", conflicts_with = "recreate_via_cc_api")]
     recreate_via_sdk_provider: Vec<String>,
-    /// Refuses to delete or replace resources that hold data
+    /// Refuses to delete resources that hold data, or to put empty ones in their place
     #[arg(long)]
     refuse_data_loss: bool,
     /// Allows data loss for this resource, and refuses it for all others

@@ -1,0 +1,167 @@
+//! Arranges the help. Commands and options stand in groups, `-h` shows the everyday ones, and `--help` all that matter.
+
+use std::fmt::Write as _;
+
+use clap::{Arg, ArgAction, Command};
+
+/// Words with spaces between them.
+type Names = &'static str;
+
+const COMMANDS: [(&str, Names); 5] = [
+    ("Deploy", "deploy plan watch rollback destroy list synth local publish-assets"),
+    ("Inspect", "status outputs logs history runs resources uses graph timeline drift explain"),
+    ("Migrate", "adopt import release"),
+    ("Maintain", "scrub gc unlock state"),
+    ("Set up", "install bootstrap doctor verify uninstall completions"),
+];
+const EVERYDAY_COMMANDS: Names =
+    "deploy plan watch rollback destroy list status outputs logs history drift adopt install doctor";
+
+/// The groups of the commands that have many options. The other options of a command come first, under "Options".
+const OPTIONS: [(&str, Names); 7] = [
+    ("App and stacks", "app context output all exclusively region app-name role-path"),
+    (
+        "Settings of stacks",
+        "parameter no-previous-parameters tags notification-arns expire-in use-cdk-bootstrap-assets",
+    ),
+    ("Approval and data", "yes require-approval refuse-data-loss allow-data-loss plan dry-run"),
+    ("Resources", "moves adopt recreate prune retain retain-all"),
+    ("References between stacks", "update-consumers retire-exports no-cfn-fallback"),
+    ("Failures", "no-rollback rollback rollback-trigger-alarm-arns monitoring-time-minutes"),
+    ("Waiting and concurrency", "wait-in-line supersede settled no-early-creates stack-concurrency"),
+];
+const GROUPED_COMMANDS: Names = "deploy watch plan rollback destroy import";
+const EVERYDAY_OPTIONS: Names = "context all exclusively parameter yes refuse-data-loss allow-data-loss plan dry-run moves prune \
+    retain no-rollback wait-in-line profile json verbose";
+
+/// The commands that accept these options only for compatibility, or for which they mean nothing.
+const HIDDEN_OPTIONS: [(Names, Names); 8] = [
+    ("deploy watch plan import", "recreate-via-cc-api recreate-via-sdk-provider"),
+    ("deploy watch", "force hotswap watch"),
+    ("deploy", "no-logs"),
+    ("watch", "plan dry-run role-path print"),
+    ("import", "role-path expire-in"),
+    ("list destroy outputs drift", "output"),
+    ("list synth", "print role-arn"),
+    ("explain completions", "quiet json print profile role-arn verbose ci no-color"),
+];
+
+fn has(names: Names, name: &str) -> bool {
+    names.split_whitespace().any(|listed| listed == name)
+}
+
+/// Arranges the help of all commands. It does not change what they accept.
+pub fn arrange(root: Command) -> Command {
+    let short_list = list_of_commands(&root, |name| has(EVERYDAY_COMMANDS, name));
+    let long_list = list_of_commands(&root, |_| true);
+
+    let help = Arg::new("help").short('h').long("help").action(ArgAction::Help).global(true);
+    let mut root = root
+        .disable_help_flag(true)
+        .arg(
+            help.help("Shows the everyday commands and options; `--help` shows all")
+                .long_help("Shows this help; `-h` shows a short one"),
+        )
+        .mut_args(|option| option.help_heading("Global options"))
+        .before_help(short_list)
+        .before_long_help(long_list)
+        .help_template("{about}\n\nUsage: {usage}\n\n{before-help}Global options:\n{options}");
+
+    // Only now do the commands get the global options.
+    root.build();
+    root.mut_subcommands(arrange_options)
+}
+
+fn list_of_commands(root: &Command, is_shown: fn(&str) -> bool) -> String {
+    let mut list = String::new();
+
+    for (heading, names) in COMMANDS {
+        let mut lines = String::new();
+        for name in names.split_whitespace().filter(|name| is_shown(name)) {
+            let about = root.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string);
+            let first = format!("  {name:16}");
+            let rest = " ".repeat(first.len());
+            let layout = textwrap::Options::new(80).initial_indent(&first).subsequent_indent(&rest);
+            let _infallible = writeln!(lines, "{}", textwrap::fill(&about.unwrap_or_default(), layout));
+        }
+        if !lines.is_empty() {
+            let _infallible = writeln!(list, "{heading}:\n{lines}");
+        }
+    }
+    list.trim_end().to_owned()
+}
+
+fn arrange_options(command: Command) -> Command {
+    let name = command.get_name().to_owned();
+
+    command.mut_args(|mut option| {
+        let Some(long) = option.get_long().map(str::to_owned) else { return option };
+
+        if HIDDEN_OPTIONS.iter().any(|(commands, options)| has(commands, &name) && has(options, &long)) {
+            return option.hide(true);
+        }
+        if has(GROUPED_COMMANDS, &name)
+            && let Some((heading, _)) = OPTIONS.iter().find(|(_, options)| has(options, &long))
+        {
+            option = option.help_heading(*heading);
+        }
+
+        let is_rare = option.get_help_heading().is_some() && !has(EVERYDAY_OPTIONS, &long) && long != "help";
+        option.hide_short_help(is_rare)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn help(line: &str) -> String {
+        crate::parse(line.split(' ').map(Into::into)).err().unwrap().to_string()
+    }
+
+    #[test]
+    fn the_short_help_has_the_everyday_options_and_hidden_ones_still_work() {
+        let short = help("cdkdctl deploy -h");
+        let long = help("cdkdctl deploy --help");
+        assert!(short.contains("--yes") && !short.contains("--retire-exports"), "{short}");
+        assert!(
+            long.contains("--retire-exports")
+                && long.contains("Global options:")
+                && !long.contains("--hotswap"),
+            "{long}"
+        );
+        assert!(!help("cdkdctl -h").contains("uninstall"));
+
+        for line in
+            ["cdkdctl deploy --hotswap --force --no-logs", "cdkdctl explain StackLocked --profile dev"]
+        {
+            assert!(crate::parse(line.split(' ').map(Into::into)).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_tables_name_only_options_that_exist() {
+        let root = crate::command();
+        let exists = |command: &str, long: &str| {
+            root.find_subcommand(command)
+                .unwrap()
+                .get_arguments()
+                .any(|option| option.get_long() == Some(long))
+        };
+
+        for long in OPTIONS
+            .iter()
+            .map(|(_, options)| *options)
+            .chain([EVERYDAY_OPTIONS])
+            .flat_map(str::split_whitespace)
+        {
+            assert!(GROUPED_COMMANDS.split(' ').any(|command| exists(command, long)), "{long}");
+        }
+        for (commands, options) in HIDDEN_OPTIONS {
+            assert!(
+                commands.split(' ').all(|command| options.split(' ').all(|long| exists(command, long))),
+                "{options}"
+            );
+        }
+    }
+}
