@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use cdkd_client::{Error, Result};
+use cdkd_core::Code;
 use cdkd_core::input::options::Approval;
 use cdkd_core::plan::show::{approval, failure_as_markdown, markdown, page, security_in};
-use cdkd_core::{Code, Kind};
 use clap::Args;
 
 use crate::approve::level;
@@ -105,13 +105,8 @@ impl Plan {
         }
         let fail_on = self.fail_on.or((self.fail && self.security_only).then_some(Approval::Broadening));
         let reason = approval::reason(shown, fail_on.unwrap_or_default());
-        // What other stacks forbid may pass, and the plan says it. A fault of the app does not pass.
-        let may_pass =
-            |code: &str| Code::ALL.iter().any(|known| known.name() == code && known.kind() == Kind::Refused);
-        if let Some(fault) =
-            ended.succeeded()?.refusals().into_iter().find(|refusal| !may_pass(&refusal.code))
-        {
-            return Err(fault.into());
+        if let Some(refusal) = ended.succeeded()?.refusals().into_iter().next() {
+            return Err(refusal.into());
         }
         reason.map_or(Ok(()), |reason| {
             Err(Error::of(Code::PlanHasChanges, format!("the plan fails, because {reason}")))
