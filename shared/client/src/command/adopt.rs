@@ -1,5 +1,6 @@
 //! `adopt` takes over stacks from CloudFormation or the cdkd command line tool, and `import` takes over single resources.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -12,6 +13,7 @@ use cdkd_core::input::options::{Approval, Options};
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Operation;
 use cdkd_core::run::documents::adoption::how_to_undo;
+use cdkd_core::schema;
 use cdkd_core::template::for_cloudformation::texts::outside_ascii;
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -253,9 +255,8 @@ impl Import {
         if let Some(file) = &self.resource_mapping {
             let stack = only_stack(&request)?;
             let mapping = read_json(file)?;
-            let listed = listed_ids(&mapping).ok_or_else(|| {
-                unusable(file, r#"it must have the form {"LogicalId": {"BucketName": "files"}}"#)
-            })?;
+            let types = request.resource_types(&stack)?;
+            let listed = listed_ids(&mapping, &types).map_err(|why| unusable(file, &why))?;
             ids.extend(
                 listed.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
             );
@@ -295,12 +296,31 @@ fn only_stack(request: &Request) -> Result<String> {
     <[String; 1]>::try_from(stacks).map(|[stack]| stack).map_err(|_| error())
 }
 
-/// Returns the ids by the logical ids. The parts of an identifier are joined as `Ref` joins them.
-fn listed_ids(mapping: &Value) -> Option<Vec<(&String, String)>> {
-    let id = |parts: &Value| {
-        Some(parts.as_object()?.values().map(Value::as_str).collect::<Option<Vec<_>>>()?.join("|"))
-    };
-    mapping.as_object()?.iter().map(|(logical_id, parts)| Some((logical_id, id(parts)?))).collect()
+/// Returns the ids by the logical ids, or what is wrong with the mapping. `types` are by the logical ids too.
+fn listed_ids<'m>(
+    mapping: &'m Value,
+    types: &BTreeMap<String, String>,
+) -> std::result::Result<Vec<(&'m String, String)>, String> {
+    const FORM: &str = r#"it must have the form {"LogicalId": {"BucketName": "files"}}"#;
+
+    let mut ids = Vec::new();
+    for (logical_id, parts) in mapping.as_object().ok_or(FORM)? {
+        let parts = parts.as_object().filter(|parts| parts.values().all(Value::is_string)).ok_or(FORM)?;
+
+        // The parts of an identifier have the order of the schema, whichever the file has.
+        let mut names: Vec<String> = parts.keys().cloned().collect();
+        if parts.len() > 1
+            && let Some(schema) = types.get(logical_id).and_then(|type_name| schema::lookup(type_name))
+        {
+            names = schema.primary_identifier.iter().map(ToString::to_string).collect();
+        }
+
+        let values: Option<Vec<&str>> = names.iter().map(|name| parts.get(name)?.as_str()).collect();
+        let values =
+            values.ok_or_else(|| format!("`{logical_id}` is identified by {}", names.join(" and ")))?;
+        ids.push((logical_id, values.join("|")));
+    }
+    Ok(ids)
 }
 
 /// Asks for the id of each resource that a deploy would create.
@@ -316,4 +336,21 @@ async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<S
         }
     }
     Ok(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_of_the_keys_in_a_mapping_does_not_matter() {
+        let types = [("Stage".to_owned(), "AWS::ApiGateway::Stage".to_owned())].into();
+        let id = |parts: Value| listed_ids(&json!({ "Stage": parts }), &types).map(|mut ids| ids.remove(0).1);
+
+        assert_eq!(id(json!({ "RestApiId": "a1", "StageName": "prod" })).unwrap(), "a1|prod");
+        assert_eq!(id(json!({ "StageName": "prod", "RestApiId": "a1" })).unwrap(), "a1|prod");
+        assert!(
+            id(json!({ "Name": "prod", "RestApiId": "a1" })).unwrap_err().contains("RestApiId and StageName")
+        );
+    }
 }

@@ -1,6 +1,7 @@
 //! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into an upload and the input of a run.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::thread;
 use std::time::Instant;
@@ -14,6 +15,7 @@ use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::state::tree;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -408,6 +410,28 @@ impl Request {
             _ => None,
         };
         Ok(app.accounts(zip, &request))
+    }
+
+    /// Returns the types of the resources in a stack of the app and in its nested stacks, by their ids.
+    pub fn resource_types(&self, stack: &str) -> Result<BTreeMap<String, String>> {
+        let mut types = BTreeMap::new();
+        let Some(app) = &self.app else { return Ok(types) };
+        let request = assembly::Request {
+            stacks: vec![stack.to_owned()],
+            exclusively: true,
+            ..selection(&self.input, &self.client)?
+        };
+
+        for stack in app.select(request)?.stacks {
+            let nested = stack.nested.iter().map(|(path, nested)| (path.as_str(), &nested.template));
+            for (path, template) in nested.chain([("", &stack.template)]) {
+                let template: Value = serde_json::from_slice(template).unwrap_or_default();
+                for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+                    types.insert(tree::id(path, logical_id), show::plain(&resource["Type"]));
+                }
+            }
+        }
+        Ok(types)
     }
 
     pub const fn has_other_accounts(&self) -> bool {
