@@ -20,7 +20,9 @@ const PROGRAM: &str = r#"#!/bin/bash
 echo "$(basename "$0") $*" >> calls
 case "$(basename "$0")" in
     gh | curl) cp plan.md comment ;;
-    cdk | npx) rm -rf cdk.out && cp -r "$APP" cdk.out && echo "::error::a warning of the app" ;;
+    cdk | npx)
+        while [ $# -gt 0 ] && [ "$1" != --output ]; do shift; done
+        rm -rf "${2:-cdk.out}" && cp -r "$APP" "${2:-cdk.out}" && echo "::error::a warning of the app" ;;
 esac
 "#;
 
@@ -33,9 +35,9 @@ struct Job {
 
 #[test]
 fn the_example_for_github_comments_and_deploys_dev_before_prod() {
-    let pipeline = example("name: cdkd");
+    let workflows = [example("name: cdkd"), example("name: preview")];
     check("PipelineG", |name| {
-        let steps = pipeline["jobs"][name]["steps"].as_array().unwrap();
+        let steps = workflows.iter().find_map(|workflow| workflow["jobs"][name]["steps"].as_array()).unwrap();
         let script = |step: &Value| {
             // The output of one job is a variable of the next.
             let id = if step["env"]["ID"].is_string() {
@@ -54,9 +56,10 @@ fn the_example_for_github_comments_and_deploys_dev_before_prod() {
 #[test]
 fn the_example_for_gitlab_comments_and_deploys_dev_before_prod() {
     let pipeline = example(".cdkd:");
+    let previews = example("preview:");
     check("PipelineL", |name| {
         let shared = &pipeline[".cdkd"];
-        let job = &pipeline[name];
+        let job = previews.get(name).unwrap_or(&pipeline[name]);
         let script = |lists: &[&Value]| {
             let lines = lists.iter().filter_map(|list| list.as_array()).flatten();
             lines.map(|line| line.as_str().unwrap()).collect::<Vec<_>>().join("\n")
@@ -135,8 +138,23 @@ fn check(name: &str, job: impl Fn(&str) -> Job) {
     assert_eq!(queues(), [1, 0]);
     runner.run(&job("prod")).shows("");
     assert_eq!((queues(), runner.take("calls").matches("synth").count()), ([1, 1], 1));
-    let afterwards = "cdkdctl logs\ncdkdctl runs\ncdkdctl timeline".to_owned();
-    runner.run(&Job { steps: vec![(afterwards, false)], ..job("prod") }).shows("Q  AWS::SQS::Queue");
+    let afterwards = format!(
+        "for command in logs runs timeline status history; do cdkdctl $command; done; cdkdctl outputs Prod/{name} --env"
+    );
+    let said = runner.run(&Job { steps: vec![(afterwards, false)], ..job("prod") });
+    assert!(!said.progress.contains("not shown"), "{}", said.progress);
+    said.shows("Q  AWS::SQS::Queue");
+
+    let preview = format!("Pr12-{name}");
+    let of_request =
+        App::from(Stack::with(&preview, &json!({ "Q": { "Type": QUEUE } }))).manifest(|manifest| {
+            manifest["artifacts"][&preview]["displayName"] = json!(preview.replace('-', "/"));
+        });
+    let runner = Runner::new(&world, name, &of_request);
+    runner.run(&job("preview")).shows("deployed");
+    assert_eq!(world.queues(&preview), 1);
+    runner.run(&job("close")).shows("destroyed");
+    assert_eq!((world.queues(&preview), queues()), (0, [1, 1]));
 
     for (resources, code, comment) in [
         (json!({ "T": { "Type": "AWS::SNS::Topic" } }), "DataLossRefused", "A deploy would be refused"),
@@ -205,6 +223,7 @@ impl<'w> Runner<'w> {
                     }))
                     .envs(files.map(|name| (name, self.folder.join(name))))
                     .env("PATH", &path)
+                    .env("NUMBER", "12")
                     .env("APP", &self.app),
             )
         };
