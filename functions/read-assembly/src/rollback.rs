@@ -233,7 +233,7 @@ async fn select(
     }
     for key in scope.without_history() {
         if !invocation.state.records().knows(&key).await? {
-            warnings.push(scope.left_behind(&key, "it has been destroyed"));
+            warnings.push(scope.left_behind(&key, "cdkd no longer manages it"));
         }
     }
     Ok((stacks, warnings))

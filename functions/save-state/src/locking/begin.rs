@@ -465,7 +465,7 @@ async fn find_all(
     for (name, error) in missing {
         // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
-            gone.push(format!("stack `{name}` is no longer in the state: it was already destroyed"));
+            gone.push(format!("stack `{name}` is no longer in the state: an earlier run has removed it"));
         } else {
             errors.push(error);
         }

@@ -268,7 +268,7 @@ pub enum Producer<'r> {
 pub fn recheck_export(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) -> Result<()> {
     let why = match producer {
         Producer::NotModified => return Ok(()),
-        Producer::Gone => "the stack has been destroyed",
+        Producer::Gone => "cdkd no longer manages the stack",
         Producer::Now(record) => match record.export(name) {
             Some(now) if same(&now, value) => return Ok(()),
             Some(_) => "its value has changed since it was read",
@@ -519,7 +519,7 @@ mod tests {
             (Producer::NotModified, None),
             (Producer::Now(&there), None),
             (Producer::Now(&old), None),
-            (Producer::Gone, Some("has been destroyed")),
+            (Producer::Gone, Some("no longer manages")),
             (Producer::Now(&withdrawing), Some("is removing it")),
             (Producer::Now(&changed), Some("has changed")),
             (Producer::Now(&plain), Some("does not export it any more")),

@@ -141,7 +141,7 @@ impl<'a> RollbackScope<'a> {
         undone: &[(EntryKey, StoredEntry)],
     ) -> Option<String> {
         let why = if self.is_other_stack(key, undone) {
-            "it has been destroyed since, and the stack of that name is another one".to_owned()
+            "it has left cdkd since, and the stack of that name has a history of its own".to_owned()
         } else if self.is_of_other_app(key, record, undone) {
             owner_of(record, undone).map_or_else(
                 || "another app has deployed it since".to_owned(),

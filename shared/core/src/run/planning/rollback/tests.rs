@@ -320,7 +320,7 @@ fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
         exclusion(first().deploy(3, Some("blog"), &["~B"]), "blog").contains("belongs to the app `blog`")
     );
     let recreated = Account::default().deploy(2, shop, &["+A", "B"]).deploy(3, shop, &["+B"]);
-    assert!(exclusion(recreated, "shop").contains("has been destroyed since"));
+    assert!(exclusion(recreated, "shop").contains("has left cdkd since"));
 }
 
 #[test]

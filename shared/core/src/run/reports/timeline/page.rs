@@ -267,7 +267,13 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
 fn idle(result: &RunResult) -> String {
     let is_idle = |stack: &&StackResult| stack.steps.iter().flatten().chain(&stack.failed).next().is_none();
     let name = |stack: &StackResult| {
-        format!("{} ({}, {})", stack.summary.stack, stack.summary.region, stack.summary.outcome.in_words())
+        // A stack that has left without any step has lost no resource.
+        format!(
+            "{} ({}, {})",
+            stack.summary.stack,
+            stack.summary.region,
+            stack.summary.outcome.in_words_of_run(true)
+        )
     };
     let names: Vec<String> = result.stacks.iter().filter(is_idle).map(name).collect();
     if names.is_empty() {
