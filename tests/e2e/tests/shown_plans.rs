@@ -216,3 +216,20 @@ fn a_destroy_names_constructs_in_whole_lines_and_can_be_repeated_with_the_same_p
     run(api, &["destroy", "Lab/Data", "Lab/Api", "--yes"]).shows("destroyed");
     assert_eq!(world.queues("Lab-Data"), 0);
 }
+
+#[test]
+fn the_rules_of_a_plain_template_name_their_groups_by_logical_ids() {
+    let world = world();
+    let group = json!({ "Type": "AWS::EC2::SecurityGroup", "Properties": { "GroupDescription": "a group", "VpcId": { "Ref": "Net" } } });
+    let net = json!({ "Type": "AWS::EC2::VPC", "Properties": { "CidrBlock": "10.0.0.0/16" } });
+    let mut resources = json!({ "Net": net, "Front": group, "Back": group });
+    world.deploy(Stack::with("PlainGroups", &resources));
+
+    resources["Rule"] = json!({ "Type": "AWS::EC2::SecurityGroupIngress", "Properties": {
+        "GroupId": { "Ref": "Back" }, "SourceSecurityGroupId": { "Fn::GetAtt": ["Front", "GroupId"] },
+        "IpProtocol": "tcp", "FromPort": 5432, "ToPort": 5432,
+    } });
+    let app = crate::command::folder(&world, "plain-groups", &Stack::with("PlainGroups", &resources).into());
+    let plan = crate::command::run(world.aws.api(), &["plan", app.to_str().unwrap()]).shows("Front");
+    assert!(plan.contains("Back") && !plan.contains("sg-"), "{plan}");
+}

@@ -41,6 +41,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
     },
     TypeFacts {
         name: "AWS::EC2::SecurityGroup",
+        has_unreadable_id: true,
         reference_without: Some(("VpcId", "GroupName")),
         needs_lookup: Some(|id| !id.starts_with("sg-")),
         tool_id: Some(ToolId::Whole(|id| id.starts_with("sg-").then(|| id.to_owned()))),

@@ -113,6 +113,8 @@ pub struct TypeFacts {
     pub is_freed_late: bool,
     /// Whether a deploy can watch it as a rollback trigger.
     pub is_alarm: bool,
+    /// Whether a plan shows its logical id in the place of its physical id, if it has no construct path.
+    pub has_unreadable_id: bool,
 
     // These facts say how cdkd names a resource.
     /// Where the rule for a generated name comes from.
@@ -319,6 +321,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     embedded: None,
     is_freed_late: false,
     is_alarm: false,
+    has_unreadable_id: false,
     naming: Naming::BySchema,
     name_suffix: None,
     named_otherwise_by: &[],

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use super::names::each_text;
+use super::names::{each_text, name_for_people};
 use super::stack_view::{NamedIdentifier, ResourceView, StackView};
 use super::values::texts_in;
 use crate::name::Account;
@@ -20,11 +20,12 @@ const SHORTEST: usize = 8;
 /// The most words that an identifier may have. The limit keeps the search in a long text linear.
 const MOST_WORDS: usize = 24;
 /// The attributes that identify a resource or a part of it. Others may identify something outside of the app, such as a key.
-const OWN_ATTRIBUTES: [&str; 11] = [
+const OWN_ATTRIBUTES: [&str; 12] = [
     "AllocationId",
     "DNSName",
     "DefaultSecurityGroup",
     "Endpoint.Address",
+    "GroupId",
     "LoadBalancerFullName",
     "Name",
     "QueueName",
@@ -44,7 +45,7 @@ impl Identifiers {
     pub fn add(&mut self, record: &Record, paths: &BTreeMap<String, String>) {
         let region = record.region();
         for (id, state) in record.resources() {
-            let Some(path) = paths.get(id) else { continue };
+            let Some(path) = name_for_people(id, state, paths) else { continue };
             // A policy or a custom resource may be identified by the resource to which it belongs.
             if facts(state.resource_type()).is_attachment || schema::is_custom(state.resource_type()) {
                 continue;

@@ -15,8 +15,8 @@ use crate::name::RecordKey;
 use crate::references::imported::later_value;
 use crate::resource_types::facts;
 use crate::schema;
-use crate::state::Record;
 use crate::state::tree::{key_of, parts};
+use crate::state::{Record, ResourceState};
 
 /// What stands for a value of a resource that is not known yet, up to the logical id.
 static OF_RESOURCE: LazyLock<Option<Regex>> =
@@ -32,7 +32,9 @@ pub struct KnownResources(BTreeMap<String, Option<String>>);
 impl KnownResources {
     /// Adds the resources of a stack. `paths` are by their ids.
     pub fn add(&mut self, record: &Record, paths: &BTreeMap<String, String>) {
-        for (state, path) in record.resources().filter_map(|(id, state)| Some((state, paths.get(id)?))) {
+        for (state, path) in
+            record.resources().filter_map(|(id, state)| Some((state, name_for_people(id, state, paths)?)))
+        {
             // A policy or a custom resource may be identified by the resource to which it belongs.
             if facts(state.resource_type()).is_attachment || schema::is_custom(state.resource_type()) {
                 continue;
@@ -40,7 +42,7 @@ impl KnownResources {
             for name in state.arn().into_iter().chain([state.physical_id()]) {
                 self.0
                     .entry(name.to_owned())
-                    .or_insert_with(|| Some(path.clone()))
+                    .or_insert_with(|| Some(path.to_owned()))
                     .take_if(|known| known != path);
             }
         }
@@ -72,6 +74,18 @@ impl KnownResources {
         let mut parts =
             ends.filter_map(|end| text.split_at_checked(end)).filter(|(arn, _)| arn.starts_with("arn:"));
         parts.find_map(|(arn, rest)| Some(format!("{}.Arn{rest}", self.path(arn)?)))
+    }
+}
+
+/// Returns the construct path of a resource. A security group of a plain template gets its logical id, because `sg-…` tells nothing.
+pub(super) fn name_for_people<'n>(
+    id: &'n str,
+    state: &ResourceState,
+    paths: &'n BTreeMap<String, String>,
+) -> Option<&'n str> {
+    match paths.get(id) {
+        Some(path) => Some(path),
+        None => facts(state.resource_type()).has_unreadable_id.then_some(id),
     }
 }
 
