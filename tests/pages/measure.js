@@ -42,6 +42,9 @@
     const isBroken = box(range).height > 2 * size(cell) && getComputedStyle(cell).whiteSpace !== "nowrap";
     if (isBroken && box(cell).width < 8 * size(cell)) faults.push(`"${cell.textContent}" is squeezed`);
   }
+  for (const path of all(".step th bdi")) {
+    if (box(path).right > box(path.parentNode).right) faults.push(`the end of "${path.textContent}" is cut off`);
+  }
   for (const label of all("dt")) {
     const range = document.createRange();
     range.selectNodeContents(label);

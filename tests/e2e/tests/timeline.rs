@@ -63,7 +63,10 @@ fn a_slow_run_can_be_followed_and_says_where_its_time_went() {
     let path = |id: &str| paths[id]["path"].as_str().unwrap().to_owned();
     for step in steps.as_array().unwrap() {
         let name = path(step["logicalId"].as_str().unwrap());
-        assert!(page.contains(&format!("<th scope=\"row\">{name}</th>")), "{name} is not on the page");
+        assert!(
+            page.contains(&format!("<th scope=\"row\"><bdi>{name}</bdi></th>")),
+            "{name} is not on the page"
+        );
     }
     assert_eq!(page.matches("<th scope=\"row\">").count(), steps.as_array().unwrap().len());
     let dead_letters = find(steps, DEAD_LETTERS);
@@ -73,6 +76,7 @@ fn a_slow_run_can_be_followed_and_says_where_its_time_went() {
     assert!(number(dead_letters, "milliseconds") >= 10_000, "{steps:#}");
     assert_eq!(jobs["waitedFor"], DEAD_LETTERS);
     assert!(number(jobs, "started") >= end, "{steps:#}");
-    let row = page.lines().find(|line| line.contains("<th scope=\"row\">WebApp/Jobs</th>")).unwrap();
+    let row =
+        page.lines().find(|line| line.contains("<th scope=\"row\"><bdi>WebApp/Jobs</bdi></th>")).unwrap();
     assert!(row.contains(&format!("It waited for {}", path(DEAD_LETTERS))), "{row}");
 }

@@ -193,7 +193,7 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
         let place = percent(scale.place(bar.step.started));
         let _ = writeln!(
             out,
-            "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\">{name}</th><td>{type_name}</td><td><div class=\"area\">{link}{}\
+            "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\"><bdi>{name}</bdi></th><td>{type_name}</td><td><div class=\"area\">{link}{}\
              <div class=\"tip\" style=\"left:min({place}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
             bar_class(bar),
             if is_critical { " path" } else { "" },
