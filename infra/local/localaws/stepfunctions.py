@@ -161,6 +161,18 @@ def _uses_jsonata(state: State, ctx: Context) -> bool:
     return sf._state_query_language(state, ctx) == "JSONata"
 
 
+def _assign(state: State, value: Any, ctx: Context, result: Any = None, error_output: Any = None) -> None:
+    """Evaluates all expressions of `Assign` with the variables as they were when the state was entered.
+
+    Source: Step Functions Developer Guide, "Evaluation order in an assign field".
+    """
+    if not _uses_jsonata(state, ctx) or "Assign" not in state:
+        return
+
+    assigned = sf._apply_jsonata_template(state["Assign"], value, ctx, result=result, error_output=error_output)
+    ctx.setdefault("variables", {}).update(assigned)
+
+
 def _succeed(state: State, value: Any, execution: Execution, ctx: Context) -> tuple[Any, None]:
     if _uses_jsonata(state, ctx):
         return sf._apply_jsonata_output(state, value, ctx, default=value), None
@@ -874,6 +886,7 @@ def install() -> None:
     sf._add_event, sf._error_matches, sf._scaled_sleep = add_event, _error_matches, _sleep
     sf._run_execution, sf._run_sub_machine, sf._fail_execution = run_execution, run_states, fail
     sf._validate_state_machine_definition = _validate_definition
+    sf._apply_state_assign = _assign
     _wrap("_invoke_resource", _invoke_resource)
     _wrap("_call_lambda", _call_lambda)
     _wrap("_start_execution", _start_execution)

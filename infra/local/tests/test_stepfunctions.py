@@ -295,6 +295,13 @@ class JsonataStates(Case):
             "result": {"both": [72, 21], "all": [22, 24, 26], "echo": [22, 24, 26]}, "chosen": 42,
             "version": "$LATEST", "nil": None, "name": True})
 
+    def test_assignments_see_the_earlier_values(self) -> None:
+        swapped = self.run_machine({
+            "Set": {"Type": "Pass", "Assign": {"a": 1, "b": 2}, "Next": "Swap"},
+            "Swap": {"Type": "Pass", "Assign": {"a": "{% $b %}", "b": "{% $a %}"}, "Next": "Done"},
+            "Done": {"Type": "Succeed", "Output": "{% [$a, $b] %}"}})
+        self.assertEqual(swapped, [2, 1])
+
     def test_default_branch_of_a_choice_has_the_output_of_the_state(self) -> None:
         self.assertEqual(self.run_machine({
             "A": {"Type": "Choice", "Choices": [{"Condition": "{% false %}", "Next": "B"}], "Default": "B",
