@@ -275,6 +275,22 @@ def _table(parts: Parts) -> Model | None:
     })
 
 
+def _global_table(parts: Parts) -> Model | None:
+    """Reads a table as a global table with one replica, whichever type has created it.
+
+    Source: Amazon DynamoDB Developer Guide, "Best practices for global tables", on converting a table by an import.
+    """
+    from ministack.core.responses import get_region
+
+    table = _table(parts)
+    if table is None:
+        return None
+
+    table.pop("ProvisionedThroughput", None)
+    replica = {name: table.pop(name) for name in ("DeletionProtectionEnabled", "Tags") if name in table}
+    return {**table, "Replicas": [{"Region": get_region(), **replica}]}
+
+
 def _all_tables() -> Iterable[Parts]:
     from ministack.services import dynamodb
 
@@ -653,6 +669,8 @@ READERS: dict[str, Reader] = {
     "AWS::DynamoDB::Table": Reader(_table, _identifier_from("TableName"), _all_tables, frozenset({
         "KeySchema", "AttributeDefinitions", "BillingMode", "ProvisionedThroughput", "DeletionProtectionEnabled",
         "StreamSpecification", "TimeToLiveSpecification", "Tags"})),
+    "AWS::DynamoDB::GlobalTable": Reader(_global_table, _identifier_from("TableName"), _all_tables, frozenset({
+        "KeySchema", "AttributeDefinitions"})),
     "AWS::SSM::Parameter": Reader(_parameter, _identifier_from("Name"), _all_parameters, frozenset({
         "Type", "Value", "DataType", "Tags"})),
     "AWS::Logs::LogGroup": Reader(_log_group, _identifier_from("LogGroupName"), _all_log_groups, frozenset({
