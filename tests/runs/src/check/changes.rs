@@ -26,7 +26,33 @@ impl Scene<'_> {
                 self.check_published_values(run, stack)?;
                 self.check_destroy(run, stack)?;
                 self.check_retired(run, stack)?;
+                self.check_empty_stores(run, stack)?;
             }
+        }
+        Ok(())
+    }
+
+    /// A deploy that refuses the loss of data puts no new queue in the place of an old one, even if that is retained.
+    fn check_empty_stores(&self, run: &Run, stack: StackName) -> Checked {
+        if self.runs.len() > 1 || run.outcome(stack) != "deployed" || !Self::refuses_loss(run) {
+            return Ok(());
+        }
+
+        for (path, old) in &self.before.stack(stack).ids {
+            let was_store = self.before.resources.get(old).is_some_and(|old| old.type_name == QUEUE);
+            let is_given_up = run.intent.may_lose.as_ref() == Some(old);
+            let has_moved =
+                STACKS.iter().any(|other| self.after.stack(*other).ids.values().any(|id| id == old));
+            if !was_store || is_given_up || has_moved {
+                continue;
+            }
+
+            let successor = self.after.stack(stack).ids.get(path);
+            ensure(
+                successor.is_none_or(|id| self.before.resources.contains_key(id)),
+                (Invariant::GuardsHold, "the app gets an empty store although a loss is refused"),
+                || format!("{stack}.{path} was {old}"),
+            )?;
         }
         Ok(())
     }
