@@ -136,8 +136,9 @@ impl Player<'_> {
                     self.undone_by_alarm.insert(format!("{}~1", run.name()), is_undone);
                 }
             }
-            // A saved plan keeps its expiry.
-            if intent.input.get("expireIn").is_some() {
+            // A saved plan keeps its expiry, and so does a stack that is renamed.
+            let renames_expiring_stack = intent.moves && !intent.former.is_disjoint(&self.may_expire);
+            if intent.input.get("expireIn").is_some() || renames_expiring_stack {
                 let is_new = |name: &&StackName| {
                     runs.len() > 1
                         || !self.checker.view.stack(**name).was_deployed
