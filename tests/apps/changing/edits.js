@@ -95,6 +95,7 @@ module.exports = {
   "remove-index": off("index"),
   "change-expiry": swap("expiry", true, undefined),
   "change-table-key": next("sessionKey"),
+  "retain-table": on("sessionsRetained"),
   "replace-read-table": next("ordersKey"),
   "add-table": on("audit"),
   "remove-table": off("audit"),

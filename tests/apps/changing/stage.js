@@ -103,6 +103,7 @@ class Shop extends cdk.Stage {
     stores.orders = table(scope, state.ordersId, `order${state.ordersKey}`, { timeToLiveAttribute: state.expiry ? "expires" : undefined });
     if (state.index) stores.orders.addGlobalSecondaryIndex({ indexName: "byCustomer", partitionKey: key("customer") });
     stores.sessions = table(this.stacks[state.sessionsIn], "Sessions", `session${state.sessionKey}`);
+    if (state.sessionsRetained) stores.sessions.applyRemovalPolicy(RemovalPolicy.RETAIN);
     if (state.audit) stores.audit = table(stack, "Audit", "entry");
 
     stores.failed = new sqs.Queue(stack, state.failedId, { retentionPeriod: Duration.days(14) });

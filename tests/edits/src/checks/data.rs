@@ -67,10 +67,14 @@ impl Markers {
             let is_lost = plan.losses().any(|(lost, _)| lost == address);
             let is_retained =
                 plan.retained().any(|retained| retained == address) && at_risk.contains(address);
-            if !is_lost && !is_retained && stores.get(marker).is_none_or(|(_, now)| now != id) {
+            let is_missed = match stores.get(marker) {
+                Some((_, now)) => now != id,
+                None => !is_retained,
+            };
+            if is_missed && !is_lost {
                 faults.push(format!("the {marker} is not {id} any more"));
             }
-            if !is_lost && read(api, id).ok().flatten().as_ref() != Some(marker) {
+            if (is_retained || !is_lost) && read(api, id).ok().flatten().as_ref() != Some(marker) {
                 faults.push(format!("the {marker} has lost its data"));
             }
         }
