@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_aws::store::journal::read_journal;
+use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::RunConfig;
@@ -79,6 +80,15 @@ async fn plan_stacks<'c>(
             Err(error) => Err(error),
         };
         planner.add(stack, outcome);
+    }
+
+    for key in planner.keys_of_former_producers() {
+        match Box::pin(invocation.state.other_records().tree(&key, &[])).await {
+            Ok(tree) => planner.former_producers.extend(tree.merged().map(|record| (key, record))),
+            // A damaged record must not keep its consumers from getting away from it.
+            Err(error) if matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion) => {}
+            Err(error) => return Err(error),
+        }
     }
     planner.finish(paths, &digests)
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{Stack, World, setting, world};
+use cdkd_e2e::{App, Stack, World, import, setting, world};
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
@@ -27,6 +27,10 @@ fn command(world: &World, stack: &str, resources: &Value, line: &str) -> Said {
 /// Deploys a table as `Orders`, and puts an order into it.
 fn deploy_full_table(world: &World, stack: &str, table: &Value) {
     world.deploy(Stack::with(stack, &resources("Orders", table)));
+    add_order(world, stack);
+}
+
+fn add_order(world: &World, stack: &str) {
     let order = json!({ "TableName": world.held(stack), "Item": { "id": { "S": "1" } } });
     world.aws.api().json(Json::DynamoDb, "PutItem", &order).unwrap();
 }
@@ -74,6 +78,39 @@ fn a_retained_table_that_is_renamed_and_changed_is_a_loss_and_one_that_only_leav
     assert!(app_sees_order(&world, "Twins"));
 
     command(&world, "Twins", &json!({ "P": setting(&json!("none")) }), guarded).shows("deployed");
+}
+
+/// Returns a stack that exports the name of a table under its own name.
+fn data_stack(name: &str, table: &Value) -> Stack {
+    let outputs = json!({ "Name": { "Value": { "Ref": "Orders" }, "Export": { "Name": name } } });
+    Stack::new(name, &json!({ "Resources": { "Orders": table }, "Outputs": outputs }))
+}
+
+fn user_stack(name: &str, data: &str) -> Stack {
+    Stack::with(name, &json!({ "P": setting(&import(data)) }))
+}
+
+#[test]
+fn a_table_that_goes_to_another_stack_is_a_loss_in_whichever_run_its_user_follows() {
+    let world = world();
+    let table = retained(table("id"));
+    let guarded = json!({ "options": { "onDataLoss": "refuse" } });
+    let apart = |data: &str| App::from([data_stack(data, &table), user_stack("ApartApi", data)]);
+    deploy_full_table(&world, "ApartApi", &table);
+
+    world.deploy_with(data_stack("ApartData", &table), guarded.clone()).output();
+    world.deploy_with(apart("ApartData"), guarded.clone()).refused("DataLossRefused");
+    assert!(app_sees_order(&world, "ApartApi"));
+
+    world.deploy(apart("ApartData"));
+    add_order(&world, "ApartApi");
+    world.deploy_with(apart("ApartRenamed"), guarded).refused("DataLossRefused");
+    let merged = resources("Purchases", &table);
+    command(&world, "ApartApi", &merged, "plan").shows("gives up a store of another stack");
+    command(&world, "ApartApi", &merged, "deploy --refuse-data-loss").refuses("--allow-data-loss ApartApi.P");
+    assert!(app_sees_order(&world, "ApartApi"));
+
+    command(&world, "ApartApi", &merged, "deploy --allow-data-loss ApartApi.P").shows("deployed");
 }
 
 #[test]

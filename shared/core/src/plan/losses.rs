@@ -15,19 +15,16 @@ pub fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
 pub fn abandons_data(step: &Step) -> bool {
-    if step.phase == Phase::CleanUp {
-        return step.has_empty_successor;
-    }
-
     let is_store = step.before.as_ref().is_some_and(|state| holds_data_of_app(state.resource_type()));
-    is_store && step.removes() && step.retains() && step.restores.is_none()
+    let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
+    step.has_empty_successor || is_store && is_replaced && step.retains()
 }
 
 /// Returns the resource with data that a step replaces because the template gives its logical id another type.
 pub fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
     let is_retyped = step.operation == Operation::Replace && old.resource_type() != step.type_name;
-    (is_retyped && loses_data(step)).then_some(old)
+    (is_retyped && loses_data(step) && !step.has_empty_successor).then_some(old)
 }
 
 /// Whether a step may delete a resource that holds data, or the data in it. A last snapshot counts as a loss, because nothing

@@ -179,7 +179,8 @@ pub struct Step {
     /// Whether the step may delete a resource that other stacks may hold (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
-    /// Whether a retained store leaves while its stage gets a new one of the same kind. Only the plan of the whole run knows that.
+    /// Whether a retained store leaves while its stage gets a new one of the same kind, or the resource gives up such a store of
+    /// another stack. Only the plan of the whole run knows that.
     #[serde(skip)]
     pub has_empty_successor: bool,
 }

@@ -12,7 +12,7 @@ use crate::plan::losses::{
     abandons_data, breaks_protection, is_left_to_aws, loses_data, retyped_store, undoes_move,
 };
 use crate::plan::{Operation, Step};
-use crate::resource_types::companion;
+use crate::resource_types::{companion, holds_data};
 
 /// A step that may lose data which a guard protects.
 struct Loss<'p> {
@@ -29,6 +29,11 @@ impl Loss<'_> {
         self.names().qualified(&self.step.logical_id)
     }
 
+    /// Whether the step is that of a resource which has used the store.
+    fn is_of_user(&self) -> bool {
+        self.step.has_empty_successor && !holds_data(&self.step.type_name)
+    }
+
     fn message(&self) -> String {
         let step = self.step;
         let name = self.name();
@@ -39,6 +44,11 @@ impl Loss<'_> {
             let old_type = old.resource_type();
             return format!(
                 "`{name}` changes its type from {old_type} to {type_name}, so it would be replaced by an empty one"
+            );
+        }
+        if self.is_of_user() {
+            return format!(
+                "the deploy may give `{name}` an empty store in the place of one in another stack"
             );
         }
         if abandons_data(step) {
@@ -149,6 +159,17 @@ impl RunPlan<'_> {
                 old.physical_id(),
                 stack = key.stack
             ));
+        }
+        if loss.is_of_user() {
+            return Some(
+                "to move the store, deploy both stacks with `--moves auto`, or list it in a mapping file (`--moves FILE`); otherwise "
+                    .to_owned(),
+            );
+        }
+        if step.operation == Operation::Replace && abandons_data(step) {
+            return Some(
+                "to get the store of an earlier deploy back, use `cdkdctl rollback`; otherwise ".to_owned(),
+            );
         }
         if let Some(leftover) = step.before.as_ref().filter(|state| state.failed_delete().is_some()) {
             return Some(format!("leave it in AWS with `{}`, or ", release_command(key, leftover)));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Destruction, Guards, Paths, RunPlan, StackPlan, Work};
+use super::{Destruction, FormerProducers, Guards, Paths, RunPlan, StackPlan, Work};
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::plan::{self, Retained};
@@ -41,7 +41,7 @@ impl<'c> RunPlan<'c> {
         let records: Vec<_> = stacks.iter().map(|stack| (stack.key(), stack.record())).collect();
         let moves = Moves { decided: taken_back(&records, &retained), ..Moves::default() };
         let rules = if rules.concern(&config.stacks()) { rules } else { &Rules::default() };
-        Ok(Self::new(config, Guards::of_destroy(task, rules), stacks, moves))
+        Ok(Self::new(config, Guards::of_destroy(task, rules), stacks, moves, &FormerProducers::new()))
     }
 }
 

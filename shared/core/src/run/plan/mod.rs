@@ -38,6 +38,7 @@ pub use self::names::{Paths, mark_recreated, qualified_names};
 pub use self::owners::DoomedResource;
 pub use self::planner::RunPlanner;
 pub use self::readers::{warning_of_destroy, warning_of_proxy_readers};
+pub use self::successors::FormerProducers;
 pub use self::surroundings::{Questions, Surroundings, Timing};
 use super::documents::config::RunConfig;
 use super::documents::saved_plan::Basis;
@@ -135,7 +136,13 @@ pub struct Destruction {
 }
 
 impl<'c> RunPlan<'c> {
-    fn new(config: &'c RunConfig, guards: Guards, stacks: Vec<StackPlan>, moves: Moves) -> Self {
+    fn new(
+        config: &'c RunConfig,
+        guards: Guards,
+        stacks: Vec<StackPlan>,
+        moves: Moves,
+        former_producers: &FormerProducers,
+    ) -> Self {
         let edges = stacks.iter().flat_map(StackPlan::edges).chain(config.order()).collect();
         let keys = stacks.iter().map(|stack| stack.key().clone()).collect();
         let mut plan = Self {
@@ -148,7 +155,7 @@ impl<'c> RunPlan<'c> {
             left_alone: BTreeMap::new(),
             keys,
         };
-        plan.mark_empty_successors();
+        plan.mark_empty_successors(former_producers);
         plan.refuse_uncertain_replacements();
         plan
     }

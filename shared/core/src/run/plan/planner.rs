@@ -1,9 +1,9 @@
 //! Makes the plan of a deploy from those of its stacks. `resolve` looks up what each stack reads, and adds
 //! the stacks in the order of the run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Deployment, Paths, RunPlan, StackPlan, StackReason, Work};
+use super::{Deployment, FormerProducers, Paths, RunPlan, StackPlan, StackReason, Work};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
@@ -26,6 +26,8 @@ pub struct RunPlanner<'c> {
     pub planned_stacks: PlannedStacks,
     /// The exports that stacks of the run take away.
     pub dropped: DroppedExports,
+    /// The records of the stacks that [`Self::keys_of_former_producers`] names.
+    pub former_producers: FormerProducers,
     retired: DroppedExports,
     certainty: Certainty,
     /// Whether an export or a resource goes that other stacks may have.
@@ -49,6 +51,7 @@ impl<'c> RunPlanner<'c> {
             planned_stacks,
             takes_away: !dropped.is_empty(),
             dropped,
+            former_producers: FormerProducers::new(),
             retired,
             certainty: Certainty::new(&config.stacks()),
             planned: Vec::new(),
@@ -96,6 +99,17 @@ impl<'c> RunPlanner<'c> {
         self.planned.push(planned.map(|planned| Deployment { stack, planned }));
     }
 
+    /// Returns the stacks outside of the run from which its stacks stop to read a value.
+    pub fn keys_of_former_producers(&self) -> BTreeSet<RecordKey> {
+        let deployments = self.planned.iter().flatten();
+        let mut keys: BTreeSet<RecordKey> =
+            deployments.clone().flat_map(Deployment::former_producers).collect();
+        for deployment in deployments {
+            keys.remove(deployment.stack.key());
+        }
+        keys
+    }
+
     fn leave_alone(&mut self, key: RecordKey, warning: Option<String>) {
         self.certainty.leave_out(&key);
         self.left_alone.insert(key, warning);
@@ -110,7 +124,7 @@ impl<'c> RunPlanner<'c> {
         mut paths: BTreeMap<RecordKey, Paths>,
         digests: &BTreeMap<RecordKey, Digest>,
     ) -> Result<RunPlan<'c>> {
-        let Self { config, moves, dropped, planned, left_alone, .. } = self;
+        let Self { config, moves, dropped, planned, left_alone, former_producers, .. } = self;
         let deployments =
             Error::collect(planned).map_err(|error| with_offer(error, moves.offered.first()))?;
         let keys: Vec<RecordKey> =
@@ -132,7 +146,7 @@ impl<'c> RunPlanner<'c> {
             guards.triggers = RollbackTriggers::together(theirs.chain(guards.triggers));
         }
 
-        let plan = RunPlan::new(config, guards, stacks, moves);
+        let plan = RunPlan::new(config, guards, stacks, moves, &former_producers);
         Ok(RunPlan { dropped, left_alone, ..plan })
     }
 }
@@ -142,7 +156,16 @@ impl<'c> RunPlan<'c> {
     pub fn of_one(config: &'c RunConfig, deployment: Deployment) -> Self {
         let dropped = deployment.planned.dropped();
         let stack = StackPlan { paths: Paths::new(), basis: None, work: Work::Deploy(Box::new(deployment)) };
-        Self { dropped, ..Self::new(config, super::Guards::default(), vec![stack], Moves::default()) }
+        Self {
+            dropped,
+            ..Self::new(
+                config,
+                super::Guards::default(),
+                vec![stack],
+                Moves::default(),
+                &FormerProducers::new(),
+            )
+        }
     }
 
     pub fn into_deployments(self) -> impl Iterator<Item = Deployment> {

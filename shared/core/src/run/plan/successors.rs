@@ -1,14 +1,25 @@
 //! A store that is renamed, and not moved, looks like two resources: one that leaves, and a new one. If the first is retained,
-//! nothing is deleted, but the app runs on an empty store.
+//! nothing is deleted, but the app runs on an empty store. The two need not change in one run, so their users count too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{RunPlan, StackPlan};
+use serde_json::Value;
+
+use super::{Deployment, RunPlan, StackPlan};
+use crate::json;
+use crate::name::RecordKey;
 use crate::plan::identity::kind_of;
 use crate::plan::restoration::published_resources;
 use crate::plan::{Operation, Step};
-use crate::resource_types::holds_data_of_app;
-use crate::state::Origin;
+use crate::references::contains_name;
+use crate::references::edges::Edge;
+use crate::references::imports::Reads;
+use crate::resource_types::{companion, facts, holds_data, holds_data_of_app, is_of_iam};
+use crate::schema;
+use crate::state::{Origin, Record, ResourceState};
+
+/// The records of the stacks outside of a run from which its stacks stop to read a value.
+pub type FormerProducers = BTreeMap<RecordKey, Record>;
 
 /// A store that the app has not used yet.
 struct NewStore {
@@ -18,28 +29,107 @@ struct NewStore {
 
 impl RunPlan<'_> {
     /// Sets [`Step::has_empty_successor`].
-    pub(super) fn mark_empty_successors(&mut self) {
-        if !self.stacks.iter().flat_map(|stack| &stack.plan().deletes).any(leaves_store_in_aws) {
+    pub(super) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
+        let outside = former_producers.values().flat_map(stores).map(|(_, store)| store);
+        let given_up: Vec<&ResourceState> = outside.filter(|store| self.stops_using(store)).collect();
+        let mut deletes = self.stacks.iter().flat_map(|stack| &stack.plan().deletes);
+        if given_up.is_empty() && !deletes.any(leaves_store_in_aws) {
             return;
         }
-        let new_stores: Vec<NewStore> = self.stacks.iter().flat_map(StackPlan::new_stores).collect();
+        let new_stores: Vec<NewStore> = self.stacks.iter().flat_map(|stack| self.new_stores(stack)).collect();
 
         for stack in &mut self.stacks {
             let unpublished = stack.unpublished_ids();
             let stage = stack.stage();
+            let has_successor =
+                |type_name: &str| new_stores.iter().any(|new| new.can_succeed(type_name, stage.as_deref()));
+            let plan = stack.plan_mut();
 
-            for step in stack.plan_mut().deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
-                let has_successor = new_stores.iter().any(|new| new.can_succeed(step, stage.as_deref()));
-                step.has_empty_successor = has_successor && !unpublished.contains(&step.id);
+            for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
+                step.has_empty_successor = has_successor(&step.type_name) && !unpublished.contains(&step.id);
+            }
+
+            // A store outside of the run has no step, so the first of its users stands for it.
+            for store in given_up.iter().filter(|store| has_successor(store.resource_type())) {
+                let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
+                if let Some(user) = steps.find(|step| has_used(step, store)) {
+                    user.has_empty_successor = true;
+                }
             }
         }
+    }
+
+    /// Returns the stores of a stack that the plan creates, that a failed deploy has created, or that get their first user.
+    fn new_stores(&self, stack: &StackPlan) -> Vec<NewStore> {
+        let plan = stack.plan();
+        let mut types = Vec::new();
+
+        for step in plan.applies.iter().filter(|step| holds_data_of_app(&step.type_name)) {
+            if step.operation == Operation::Create && step.restores.is_none() {
+                types.push(step.type_name.as_str());
+            }
+        }
+
+        let unpublished = stack.unpublished_ids();
+        let left_over = stack.record().deploy().unwrap_or_default().left_over;
+        for (id, store) in stores(stack.record()) {
+            let stays = plan.deletes.iter().all(|step| step.id != id);
+            let returns = stack.is_rolled_back() || left_over.iter().any(|left| left == id);
+            if stays && !returns && (unpublished.contains(id) || self.begins_using(store)) {
+                types.push(store.resource_type());
+            }
+        }
+
+        let stage = stack.stage();
+        types
+            .into_iter()
+            .map(|type_name| NewStore { stage: stage.clone(), type_name: type_name.to_owned() })
+            .collect()
+    }
+
+    /// Whether a store that cdkd has created gets its first user among the stacks of the run.
+    fn begins_using(&self, store: &ResourceState) -> bool {
+        was_created_in_place(store)
+            && self.has_planned_user(store)
+            && self.stacks.iter().all(|stack| stack.users_of(store).next().is_none())
+    }
+
+    /// Whether no resource of the run is going to use a store.
+    fn stops_using(&self, store: &ResourceState) -> bool {
+        let changes_all_users = |stack: &StackPlan| {
+            stack.users_of(store).all(|id| stack.plan().steps().any(|step| step.id == id))
+        };
+        !self.has_planned_user(store) && self.stacks.iter().all(changes_all_users)
+    }
+
+    fn has_planned_user(&self, store: &ResourceState) -> bool {
+        let mut applies = self.stacks.iter().flat_map(|stack| &stack.plan().applies);
+        applies.any(|step| uses(&step.type_name, &step.desired, store))
     }
 }
 
 impl NewStore {
-    fn can_succeed(&self, leaving: &Step, stage: Option<&str>) -> bool {
+    fn can_succeed(&self, type_name: &str, stage: Option<&str>) -> bool {
         let is_in_stage = stage.is_none() || self.stage.as_deref() == stage;
-        is_in_stage && kind_of(&self.type_name) == kind_of(&leaving.type_name)
+        is_in_stage && kind_of(&self.type_name) == kind_of(type_name)
+    }
+}
+
+impl Deployment {
+    /// Returns the stacks from which this one stops to read a value.
+    pub(super) fn former_producers(&self) -> BTreeSet<RecordKey> {
+        let mut ending = Reads::default();
+        for (_, record) in self.stack.records() {
+            let reads = Reads::of(record).unwrap_or_default();
+            ending.imports.extend(reads.imports);
+            ending.output_reads.extend(reads.output_reads);
+        }
+
+        for part in self.planned.parts.values() {
+            ending.imports.retain(|import| !part.reads.imports.contains(import));
+            ending.output_reads.retain(|read| !part.reads.output_reads.contains(read));
+        }
+        Edge::of(self.stack.key(), &ending).into_iter().map(|edge| edge.producer).collect()
     }
 }
 
@@ -54,7 +144,8 @@ impl StackPlan {
                 step.type_name
             )
         };
-        self.plan().deletes.iter().filter(|step| step.has_empty_successor).map(warning).collect()
+        let leaving = self.plan().deletes.iter().filter(|step| leaves_store_in_aws(step));
+        leaving.filter(|step| step.has_empty_successor).map(warning).collect()
     }
 
     /// Returns the stage, if it is known. A stack that leaves is not in the assembly, so only its record may tell.
@@ -65,33 +156,19 @@ impl StackPlan {
         Some(self.deployment()?.stack.stack.inputs.config.stage.clone())
     }
 
-    /// Returns the stores that the plan creates, and those that it keeps of what a failed deploy has created.
-    fn new_stores(&self) -> Vec<NewStore> {
-        let plan = self.plan();
-        let mut types = Vec::new();
-
-        for step in &plan.applies {
-            if step.operation == Operation::Create && step.restores.is_none() {
-                types.push(step.type_name.as_str());
-            }
-        }
-        for id in self.unpublished_ids() {
-            if let Some(state) = self.record().view(&id)
-                && plan.deletes.iter().all(|step| step.id != id)
-            {
-                types.push(state.resource_type());
-            }
-        }
-
-        let stage = self.stage();
-        types.retain(|type_name| holds_data_of_app(type_name));
-        types
-            .into_iter()
-            .map(|type_name| NewStore { stage: stage.clone(), type_name: type_name.to_owned() })
-            .collect()
+    fn is_rolled_back(&self) -> bool {
+        self.deployment().is_some_and(|deployment| deployment.stack.restoration().is_some())
     }
 
-    /// Returns the resources that the stack has created, and that its last successful deploy did not have.
+    /// Returns the ids of the resources on record that use a store.
+    fn users_of(&self, store: &ResourceState) -> impl Iterator<Item = &str> {
+        let resources = self.record().resources();
+        resources
+            .filter(move |(_, state)| uses(state.resource_type(), state.properties(), store))
+            .map(|(id, _)| id)
+    }
+
+    /// Returns the resources that the stack has created, and that no successful deploy has had.
     fn unpublished_ids(&self) -> BTreeSet<String> {
         let record = self.record();
         let published = published_resources(record).unwrap_or_default();
@@ -100,16 +177,44 @@ impl StackPlan {
             return BTreeSet::new();
         }
 
+        let left_over = record.deploy().unwrap_or_default().left_over;
         let mut ids = BTreeSet::new();
         for (id, state) in record.resources() {
-            let was_created_here =
-                matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
-            if was_created_here && !published.contains_key(id) {
+            let was_published = published.contains_key(id) || left_over.iter().any(|left| left == id);
+            if was_created_in_place(state) && !was_published {
                 ids.insert(id.to_owned());
             }
         }
         ids
     }
+}
+
+fn stores(record: &Record) -> impl Iterator<Item = (&str, &ResourceState)> {
+    record.resources().filter(|(_, state)| holds_data_of_app(state.resource_type()))
+}
+
+fn was_created_in_place(state: &ResourceState) -> bool {
+    matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none()
+}
+
+fn has_used(step: &Step, store: &ResourceState) -> bool {
+    step.before.as_ref().is_some_and(|state| uses(state.resource_type(), state.properties(), store))
+}
+
+/// Whether a resource is told of a store in order to work with its data. Policies and alarms also name stores that nobody uses.
+fn uses(type_name: &str, properties: &Value, store: &ResourceState) -> bool {
+    let facts = facts(type_name);
+    let only_accompanies = facts.is_attachment
+        || facts.is_alarm
+        || is_of_iam(type_name)
+        || schema::is_expanded(type_name)
+        || companion(type_name).is_some();
+    if only_accompanies || holds_data(type_name) {
+        return false;
+    }
+
+    let mut names = store.arn().into_iter().chain([store.physical_id()]);
+    names.any(|name| json::strings(properties).any(|text| contains_name(text, name)))
 }
 
 fn leaves_store_in_aws(step: &Step) -> bool {
