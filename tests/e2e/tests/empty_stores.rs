@@ -4,6 +4,7 @@
 
 use cdkd_e2e::{App, Stack, World, import, setting, world};
 use cdkd_test_support::Json;
+use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};
 use serde_json::{Value, json};
 
 use crate::approval::on_terminal;
@@ -114,8 +115,10 @@ fn a_table_that_goes_to_another_stack_is_a_loss_in_whichever_run_its_user_follow
 }
 
 #[test]
-fn a_table_that_changes_its_type_is_kept_by_the_commands_in_the_hint() {
+fn a_table_that_changes_its_type_is_kept_by_the_flag_in_the_hint() {
     let world = world();
+    let api = world.aws.api();
+    refuse_failing_ends(&world.aws).unwrap();
     deploy_full_table(&world, "Retyped", &table("id"));
     let mut global = table("id");
     global["Type"] = json!("AWS::DynamoDB::GlobalTable");
@@ -123,12 +126,17 @@ fn a_table_that_changes_its_type_is_kept_by_the_commands_in_the_hint() {
     let changed = resources("Orders", &global);
 
     let said = command(&world, "Retyped", &changed, "deploy --yes").refuses("changes its type");
+    let flag = said.split('`').find(|part| part.starts_with("--adopt")).unwrap();
+    let adopting = format!("deploy --refuse-data-loss {flag}");
+
+    let mut failing = json!({ "Resources": changed });
+    add_failing_end(&mut failing);
+    command(&world, "Retyped", &failing["Resources"], &adopting).refuses("ProvisioningFailed");
+    command(&world, "Retyped", &resources("Orders", &table("id")), "deploy").shows("2 unchanged");
     assert!(app_sees_order(&world, "Retyped"));
 
-    let quoted = |beginning: &str| said.split('`').find(|part| part.starts_with(beginning)).unwrap();
-    let release: Vec<&str> = quoted("cdkdctl release").split(' ').skip(1).chain(["--yes"]).collect();
-    run(world.aws.api(), &release).shows("");
-    command(&world, "Retyped", &changed, &format!("deploy {}", quoted("--adopt"))).shows("deployed");
+    command(&world, "Retyped", &changed, &adopting).shows("deployed");
+    run(api, &["rollback", "Retyped", "--yes"]).refuses("changes its type");
     command(&world, "Retyped", &changed, "deploy --refuse-data-loss").shows("Retyped");
     assert!(app_sees_order(&world, "Retyped"));
 }

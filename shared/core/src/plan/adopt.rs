@@ -5,6 +5,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::build::is_passed_over;
+use super::identity::is_other_type_of;
 use super::validation::place;
 use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::error::{Code, Error, Result, nearest};
@@ -12,8 +13,8 @@ use crate::name::{Account, Region};
 use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
 use crate::references::remains::Address;
 use crate::schema;
-use crate::state::Record;
 use crate::state::tree::parts;
+use crate::state::{Record, ResourceState};
 use crate::template::{Imports, StackTree, ValueSources};
 
 /// Whether Cloud Control can find the resource. Values that are not known yet are known when it is looked for.
@@ -130,7 +131,8 @@ pub fn no_identifier(id: &str, type_name: &str, physical_id: &str) -> Error {
     Error::new(Code::CannotAdopt, message)
 }
 
-/// Lets a deploy take over existing resources instead of creating them. `existing` has their physical ids.
+/// Lets a deploy take over existing resources instead of creating them. `existing` has their physical ids. A resource
+/// that is on record can be taken over under another type.
 ///
 /// # Errors
 /// Returns `CannotAdopt` for a resource that the template does not have, that is on record already, or that nobody can find.
@@ -143,7 +145,10 @@ pub fn adopt_existing(
     let hint = "leave it out of `adopt`, and write its name or ARN into the app instead";
     let errors = existing.iter().filter_map(|(logical_id, physical_id)| {
         let place = place(&plan.key, logical_id);
-        if let Some(state) = record.view(logical_id) {
+        let is_retyped = |state: &ResourceState| {
+            plan.step(logical_id).is_ok_and(|step| is_other_type_of(state, &step.type_name, physical_id))
+        };
+        if let Some(state) = record.view(logical_id).filter(|state| !is_retyped(state)) {
             let known = state.physical_id();
             // An earlier run may have taken it over.
             return (known != physical_id).then(|| {

@@ -24,6 +24,13 @@ pub fn kind_of(type_name: &str) -> &str {
     facts(type_name).same_as.unwrap_or(type_name)
 }
 
+/// Whether a physical id means the resource of a state, under another type than that has.
+pub fn is_other_type_of(state: &ResourceState, type_name: &str, physical_id: &str) -> bool {
+    state.resource_type() != type_name
+        && kind_of(state.resource_type()) == kind_of(type_name)
+        && state.physical_id() == physical_id
+}
+
 impl ResourceIdentity {
     /// Returns the identity of a resource. Returns `None` if only its create will tell.
     pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
-use crate::plan::identity::identities;
+use crate::plan::identity::{identities, is_other_type_of};
 use crate::schedule::reachable;
 use crate::schema::is_expanded;
 use crate::state::tree::{ancestors, is_inside};
@@ -52,6 +52,12 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
     for logical_id in resources {
         let step = match (before.resource(logical_id), now.resource(logical_id)) {
             (None, Some(state)) => Undo::Delete { logical_id: logical_id.clone(), state },
+            // An import under another type has changed only the record.
+            (Some(before), Some(now))
+                if now.is_imported() && is_other_type_of(&before, now.resource_type(), now.physical_id()) =>
+            {
+                Undo::Note { logical_id: logical_id.clone(), before }
+            }
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
                 Undo::Return { logical_id: logical_id.clone(), before, replacement: now }
             }

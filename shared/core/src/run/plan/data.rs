@@ -13,6 +13,7 @@ use crate::plan::losses::{
 };
 use crate::plan::{Operation, Step};
 use crate::resource_types::{companion, holds_data};
+use crate::state::ResourceState;
 
 /// A step that may lose data which a guard protects.
 struct Loss<'p> {
@@ -127,12 +128,14 @@ impl RunPlan<'_> {
         // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
         // resources.
         let is_deploy = stack.deployment().is_some();
-        let is_rollback =
-            stack.deployment().is_some_and(|deployment| deployment.stack.restoration().is_some());
+        let restoration = stack.deployment().and_then(|deployment| deployment.stack.restoration());
+        let is_undone = |step: &Step, store: &ResourceState| {
+            restoration.is_some_and(|restoration| !restoration.has(&step.id, store))
+        };
         let is_guarded = |step: &&Step| {
             guards_data && loses_data(step)
                 // CloudFormation refuses any change of a type, so nobody expects one to lose data.
-                || !is_rollback && retyped_store(step).is_some()
+                || retyped_store(step).is_some_and(|store| !is_undone(step, store))
                 || is_deploy && (breaks_protection(step) || undoes_move(step, stack.record()))
         };
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
@@ -155,7 +158,7 @@ impl RunPlan<'_> {
                 return Some("take the change of the type back, or ".to_owned());
             }
             return Some(format!(
-                "to keep it, run `cdkdctl release {stack} --resource {id}`, and then deploy with `--adopt {stack}:{id}={}`; otherwise ",
+                "to keep it, deploy the app with `--adopt {stack}:{id}={}`; otherwise ",
                 old.physical_id(),
                 stack = key.stack
             ));
