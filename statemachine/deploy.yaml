@@ -5,6 +5,11 @@ steps:
 
 # Nothing is locked yet.
 - on error: Explain error
+- May it wait in line?: Then no later run may pass it
+  choose: {$waitsInLine: Reserve place, else: Read assembly}
+- Reserve place: Later runs that may wait do so until this one knows its stacks
+  call: save-state reservePlace
+  payload: {execution: $execution.Id, started: $started}
 # By the file name in this comment, `cdkdctl` knows that an installation reads parts.
 - Read assembly: Opens and checks the assembly with the parts in its cdkd.parts.json, and orders its stacks
   call: read-assembly
@@ -44,7 +49,7 @@ steps:
 - Plan: "Dry run: says what a deploy would do. No lock, nothing recorded"
   call: resolve
   end: $response.answer
-- Join line: Publishing may take minutes, in which a later run must not pass this one
+- Join line: Publishing may take minutes, in which only runs on the same stacks have to wait
   call: save-state joinLine
   payload: {run: $run, stacks: "[$stacks.ref]", started: $started}
   Assign: {hasWaited: $response.isBehind}

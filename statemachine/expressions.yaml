@@ -12,7 +12,8 @@ execution: $states.context.Execution
 started: $toMillis($states.context.Execution.StartTime)
 
 # Whether a deploy waits for its stacks if other runs have them.
-waitsInLine: ($type($execution.Input.options.lockWaitSeconds) = 'number' and $execution.Input.options.lockWaitSeconds != 0 and $not($publishOnly))
+waitsInLine: ($type($execution.Input.options.lockWaitSeconds) = 'number' and $execution.Input.options.lockWaitSeconds != 0
+  and $not($execution.Input.options.publishOnly = true or $execution.Input.options.dryRun = true))
 # Whether `read-assembly` has written the same document as before.
 isSameSelection: ($lookup($response.run.documents, 'assembly.json') = $lookup($run.documents, 'assembly.json'))
 
@@ -62,6 +63,7 @@ withResponse($stack): "$merge([$stack, {'ref': $response.stack}])"
 
 # Whether it is worth a step to look for changes before the stacks are locked. A new asset nearly always is one.
 mayAllBeUnchanged: ($count($stacks) > 1 or $isLarge) and $published = 0 and $count($cloudFormationStacks) = 0
+  and $not($waitsInLine)
 # After `prepare`: the stacks, of which none needs an unchanged one.
 stacksAfterPreparing: |
   [$map($stacks, function($stack) {

@@ -118,6 +118,7 @@ fn leads_to_abort<'a>(scope: &'a Map<String, Value>, name: &'a str, seen: &mut B
 fn every_failure_under_the_lock_is_aborted() {
     // These states come before the lock, or after the last stack was unlocked, or remove their locks themselves.
     let without_lock = [
+        "Reserve place",
         "Read assembly",
         "Convert records",
         "Rewrite templates",

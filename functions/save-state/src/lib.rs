@@ -2,7 +2,8 @@
 //!
 //! | action | does |
 //! |---|---|
-//! | `joinLine` | gives a deploy its place in line before it publishes its assets |
+//! | `reservePlace` | gives a deploy its place in line before it reads its assembly |
+//! | `joinLine` | says for which stacks it stands there, before it publishes its assets |
 //! | `begin` | locks the stacks and reads their records: all or none; or says how long the run has to wait |
 //! | `move` | gives resources their new logical ids and stacks in the records |
 //! | `wave` | returns the stacks of a large run that have their turn next |
@@ -54,6 +55,7 @@ const AT_ONCE: usize = 40;
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "camelCase")]
 enum Payload {
+    ReservePlace(Position),
     JoinLine {
         run: Run,
         stacks: Vec<StackRef>,
@@ -119,9 +121,12 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
+    let hint = "`action` is one of reservePlace, joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
     let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
     let response = match payload {
+        Payload::ReservePlace(place) => {
+            respond(&locking::line::reserve_place(&invocation, place).await.map(|()| Nothing {})?)
+        }
         Payload::JoinLine { run, stacks, started } => {
             let line =
                 Line::read(&invocation, Position { started, execution: run.execution.clone() }).await?;

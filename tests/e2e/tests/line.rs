@@ -141,3 +141,23 @@ fn l18_a_run_that_still_publishes_its_assets_is_not_passed() {
     }
     assert_eq!(world.held("Passed"), "newer");
 }
+
+#[test]
+fn l18_a_run_that_still_reads_its_assembly_is_not_passed() {
+    let world = world();
+    let input = json!({ "options": { "lockWaitSeconds": 600 } });
+    let template = FaultRule::on("s3", "PutObject").resource("*/templates/*/SlowToRead.json");
+
+    let gate = Gate::new(&world, template, When::Before);
+    let older = world.start_deploy(commit("Read", "older").stack(producer("SlowToRead", &[])), input.clone());
+    gate.wait();
+    world.deploy(commit("ReadUnrelated", "impatient"));
+    let newer = world.start_deploy(commit("Read", "newer"), input);
+    wait_until_line_has(&world, 1);
+    drop(gate);
+
+    for execution in [older, newer] {
+        assert_eq!(world.aws.api().wait(&execution).unwrap().status, "SUCCEEDED");
+    }
+    assert_eq!(world.held("Read"), "newer");
+}

@@ -51,7 +51,11 @@ fn ended(world: &World) -> String {
 pub(crate) fn in_line(world: &World) -> Vec<String> {
     let places = world.aws.api().list_objects(world.aws.state_bucket(), "cdkd-line/cdkd/").unwrap();
     let execution = |place: &String| place.rsplit('/').next()?.strip_suffix(".json").map(str::to_owned);
-    places.iter().map(|place| execution(place).unwrap()).collect()
+    let knows_its_stacks = |place: &&String| {
+        let body = world.aws.api().get_object(world.aws.state_bucket(), place).unwrap();
+        body.is_some_and(|body| serde_json::from_slice::<Value>(&body).unwrap()["stacks"] != json!([]))
+    };
+    places.iter().filter(knows_its_stacks).map(|place| execution(place).unwrap()).collect()
 }
 
 /// Waits until these executions stand in line, and nobody else.

@@ -72,12 +72,12 @@ impl Line {
         Ok(line)
     }
 
-    /// Gives a deploy its place before it publishes its assets, so that a later one with fewer assets cannot pass it. Returns whether
+    /// Says which stacks a deploy wants, so that only runs on these wait while it publishes its assets. Returns whether
     /// other runs have its stacks, or stand before it.
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
         let now = settings::now();
         let own = WaitingRun::while_publishing(self.place.clone(), stacks, now);
-        if self.own.is_none() {
+        if self.own.as_ref().is_none_or(WaitingRun::is_reading) {
             write(invocation, &own, Condition::Always).await?;
         }
 
@@ -188,6 +188,11 @@ impl Line {
     pub async fn leave(&self, invocation: &Invocation) -> Result<()> {
         if self.own.is_some() { remove(invocation, &self.place).await } else { Ok(()) }
     }
+}
+
+/// Gives a deploy its place before it reads its assembly, so that a later one with less to read or to publish cannot pass it.
+pub(crate) async fn reserve_place(invocation: &Invocation, place: Position) -> Result<()> {
+    write(invocation, &WaitingRun::while_reading(place, settings::now()), Condition::Always).await
 }
 
 /// Notes in the document of a waiting run that a newer one replaces it, unless it has left the line.

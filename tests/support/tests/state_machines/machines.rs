@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/stub";
 
-/// The states with which stacks take turns. A route leaves them out, and [`Run::turns`] shows what they did.
-const TURNS: &str = "Does it have to wait?, Has it started early?, May a rollback wait for it?, \
+/// The states with which runs and stacks take turns. A route leaves them out, and [`Run::turns`] shows what they did.
+const TURNS: &str = "May it wait in line?, Does it have to wait?, Has it started early?, May a rollback wait for it?, \
     Wait for its turn, Are its producers applied?, Are its consumers gone?, \
     Does any stack wait for it?, Signal followers, Stack ended, Wait for consumers, Are its consumers cleaned up?, \
     Does any clean-up wait for it?, Signal producers, Clean-up ended";
@@ -150,7 +150,9 @@ impl Run {
         }
         let mut route = Vec::new();
         let mut entered = self.history.iter().filter(|event| {
-            event["stateEnteredEventDetails"].is_object() && places[&event["id"].as_u64().unwrap()].is_none()
+            let name = event["stateEnteredEventDetails"]["name"].as_str();
+            name.is_some_and(|name| TURNS.split(", ").all(|turn| turn != name))
+                && places[&event["id"].as_u64().unwrap()].is_none()
         });
         for name in routes.remove(&None).unwrap() {
             let id = entered.next().unwrap()["id"].as_u64().unwrap();

@@ -126,6 +126,15 @@ impl WaitingRun {
         }
     }
 
+    /// Creates the document of a deploy that has yet to read its assembly. It may want any stack, so it counts only for a short time.
+    pub fn while_reading(place: Position, now: i64) -> Self {
+        Self { until: now, ..Self::while_publishing(place, Vec::new(), now) }
+    }
+
+    pub const fn is_reading(&self) -> bool {
+        self.stacks.is_empty()
+    }
+
     /// Creates the document of a deploy that has yet to publish its assets. It replaces no other run, because that may still fail.
     pub fn while_publishing(place: Position, stacks: Vec<RecordKey>, now: i64) -> Self {
         let timeout = LockTimeout { lock_wait_seconds: LONGEST_WAIT, supersede: false };
@@ -154,13 +163,17 @@ impl WaitingRun {
             && other.place < self.place
             && other.operation == RunOperation::Deploy
             && other.superseded_by.is_none()
+            && !other.is_reading()
             && other.stacks.iter().all(|stack| self.stacks.contains(stack))
     }
 
     /// Whether this run has to wait for another one, if that one still runs.
     pub fn is_behind(&self, other: &Self, now: i64) -> bool {
+        // No run fails because of one that may have nothing to do with it.
+        let may_want_the_same = other.is_reading() && now < self.until;
+
         other.place < self.place
-            && self.common_stack(other).is_some()
+            && (self.common_stack(other).is_some() || may_want_the_same)
             && other.superseded_by.is_none()
             && !self.replaces(other)
             && now < other.until + GRACE
@@ -195,6 +208,12 @@ impl WaitingRun {
     /// Creates the error for a run that has to wait for `first`, which is in line before it.
     fn comes_after(&self, first: &Self) -> Error {
         let Position { execution, .. } = &first.place;
+        if first.is_reading() {
+            let message =
+                format!("`{execution}` was started earlier, and has yet to say which stacks it wants");
+            return Error::new(Code::StackLocked, message).detail("holder", execution.as_str());
+        }
+
         let error = Error::new(
             Code::StackLocked,
             format!(
