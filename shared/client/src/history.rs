@@ -109,6 +109,19 @@ impl Client {
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn live_deploys(&self) -> Result<LiveDeploys> {
+        const RETRIES: usize = 3;
+
+        // A run of any app may take an entry away after it was listed.
+        for _ in 0..RETRIES {
+            match self.read_live_deploys().await {
+                Err(error) if error.is(Code::PlanOutdated) => {}
+                result => return result,
+            }
+        }
+        self.read_live_deploys().await
+    }
+
+    async fn read_live_deploys(&self) -> Result<LiveDeploys> {
         let storage = &self.state_storage().await?;
         let log = &self.log(storage).await?;
         let reader = &StoredLog { client: self, storage };
