@@ -21,6 +21,7 @@ mod function_logs;
 mod functions;
 mod history;
 mod installation;
+mod line;
 mod mfa;
 mod package;
 mod profile;

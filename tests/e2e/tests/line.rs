@@ -161,3 +161,24 @@ fn l18_a_run_that_still_reads_its_assembly_is_not_passed() {
     }
     assert_eq!(world.held("Read"), "newer");
 }
+
+#[test]
+fn l18_a_destroy_takes_the_stacks_that_the_deploy_before_it_adds() {
+    let world = &*world();
+    world.deploy(producer("ClosedOld", &[]));
+    let app = App::from([producer("ClosedOld", &[]), producer("ClosedNew", &[])]);
+    let assembly = folder(world, "closed", &app);
+
+    let jobs = line_up(world, "ClosedOld", 2, |place| {
+        let command = ["deploy", "destroy"][place];
+        run(
+            world.aws.api(),
+            &[command, "--app", text(&assembly), "Closed*", "--yes", "--wait-in-line", "600"],
+        )
+    });
+
+    for job in jobs {
+        job.shows("ClosedNew");
+    }
+    assert_eq!([world.queues("ClosedOld"), world.queues("ClosedNew")], [0, 0]);
+}

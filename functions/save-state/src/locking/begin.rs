@@ -160,17 +160,15 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             check_size(input.stacks.iter().collect::<BTreeSet<_>>().len(), MOST_STACKS)?;
             if input.dry_run {
                 let run = Run { dry_run: true, ..Run::new(execution, name, RunOperation::Destroy) };
-                let (run, config) = Box::pin(write_run_documents(invocation, &run, input)).await?;
+                let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &[])).await?;
                 let stacks = config.stacks().iter().map(StackRef::from).collect();
                 return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), 0));
             }
             let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
-            let line = Line::read(invocation, Position { started, execution: execution.clone() });
+            let line = Line::read(invocation, Position { started, execution: execution.clone() }).await?;
+            let awaited = if input.lock_wait_seconds > 0 { line.awaited_stacks() } else { Vec::new() };
             let run = Run::new(execution, name, RunOperation::Destroy);
-            let (written, line) =
-                futures::join!(Box::pin(write_run_documents(invocation, &run, input)), line);
-            let (run, config) = written?;
-            let line = line?;
+            let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited)).await?;
             let stacks = config.stacks();
             let begun = match begin_all(invocation, &run, stacks.clone(), &BTreeMap::new(), timeout, &line)
                 .await?
@@ -372,6 +370,7 @@ async fn write_run_documents(
     invocation: &Invocation,
     run: &Run,
     input: DestroyInput,
+    awaited: &[RecordKey],
 ) -> Result<(Run, RunConfig)> {
     let documents = invocation.runs.documents(run);
     // A retry continues with the stacks that the first try found, if that has taken their locks. This is so even if some of
@@ -383,7 +382,7 @@ async fn write_run_documents(
         return Ok((documents.write(&earlier).await?, earlier));
     }
     let estate = invocation.estate.list().await?;
-    let (keys, notices) = find_all(invocation, &estate, &input).await?;
+    let (keys, notices) = find_all(invocation, &estate, &input, awaited).await?;
     let records = read_own(invocation, &estate, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
     let mut refusals = Vec::new();
@@ -448,6 +447,7 @@ async fn find_all(
     invocation: &Invocation,
     estate: &Estate,
     input: &DestroyInput,
+    awaited: &[RecordKey],
 ) -> Result<(Vec<RecordKey>, Vec<String>)> {
     let names: Vec<&StackName> = input.stacks.iter().collect::<BTreeSet<_>>().into_iter().collect();
     let found = each(&names, |name| find(invocation, estate, name, input.region.as_ref())).await;
@@ -457,7 +457,12 @@ async fn find_all(
     for (name, one) in names.into_iter().zip(found) {
         match one {
             Ok(key) => keys.push(key),
-            Err(error) if error.code() == Code::StackNotFound => missing.push((name, error)),
+            Err(error) if error.code() == Code::StackNotFound => {
+                match find_awaited(awaited, name, input.region.as_ref()) {
+                    Some(key) => keys.push(key.clone()),
+                    None => missing.push((name, error)),
+                }
+            }
             Err(error) => errors.push(error),
         }
     }
@@ -533,6 +538,15 @@ async fn find(
             .detail("regions", names))
         }
     }
+}
+
+/// Returns a stack that does not exist yet, if the destroy waits for a deploy that is going to create it.
+fn find_awaited<'k>(
+    awaited: &'k [RecordKey],
+    name: &StackName,
+    asked: Option<&Region>,
+) -> Option<&'k RecordKey> {
+    awaited.iter().find(|key| key.stack == *name && asked.is_none_or(|region| *region == key.region))
 }
 
 fn not_found(estate: &Estate, name: &StackName, region: Option<&Region>) -> Error {

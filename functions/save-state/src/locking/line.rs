@@ -87,6 +87,12 @@ impl Line {
         Ok(first_lock_refusal(invocation, run, &own.stacks).await?.is_some())
     }
 
+    /// Returns the stacks that the deploys before this run are going to create or to change.
+    pub fn awaited_stacks(&self) -> Vec<RecordKey> {
+        let deploys = self.before.iter().filter(|(_, other)| other.operation == RunOperation::Deploy);
+        deploys.flat_map(|(_, other)| other.stacks.clone()).collect()
+    }
+
     /// Locks all stacks if it is this run's turn and they are free. Otherwise the run stands in line, if it
     /// may wait.
     ///

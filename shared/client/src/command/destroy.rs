@@ -28,7 +28,7 @@ use crate::app::AppOptions;
 use crate::follow::{Ended, follow, follow_with};
 use crate::readers::OutputReads;
 use crate::region_runs::NamedStacks;
-use crate::select::{Deployed, logical_ids, resources_of};
+use crate::select::{Deployed, Stacks, logical_ids, resources_of};
 use crate::terminal::{Color, Terminal};
 use crate::{Output, print, saved_plans, show};
 
@@ -87,7 +87,10 @@ impl Destroy {
             all: self.all,
             options: &self.app,
         };
-        let found = selection.runs(&client, output, terminal).await?;
+        let is_planned_in_turn =
+            self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
+        let among = if is_planned_in_turn { Stacks::ExistingOrAwaited } else { Stacks::Existing };
+        let found = selection.runs(among, &client, output, terminal).await?;
         if found.len() > 1
             && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
         {
@@ -122,7 +125,8 @@ impl Destroy {
         }
         for (run, resources) in &runs {
             match Box::pin(run.destroy(&client, resources, output, terminal)).await {
-                // A stack that had only the lock of a stopped run may have gone since a pattern selected it.
+                // A stack that had only the lock of a stopped run may have gone since a pattern selected it, and an awaited one
+                // may never have come.
                 Err(error) if error.is(Code::StackNotFound) && run.stacks != self.stacks => {
                     let rest = run.without_missing_stacks(&client).await?.ok_or(error)?;
                     Box::pin(rest.destroy(&client, resources, output, terminal)).await?;

@@ -152,6 +152,14 @@ pub fn top_level(app: &App, client: &Client) -> Result<Vec<String>> {
     Ok(paths)
 }
 
+/// The stacks of an app for which a pattern can stand.
+#[derive(Clone, Copy)]
+pub enum Stacks {
+    Existing,
+    /// Also those that deploys in line are going to create.
+    ExistingOrAwaited,
+}
+
 /// Deployed stacks, as the arguments of a command name them.
 pub struct Deployed<'a> {
     pub names: &'a [String],
@@ -168,21 +176,23 @@ impl Deployed<'_> {
         output: &Output,
         terminal: &Terminal,
     ) -> Result<(Vec<String>, Option<String>)> {
-        let NamedStacks { stacks, region } = match self.in_app(client, output, terminal).await? {
-            Some(found) => NamedStacks::of(found.dependencies.keys()),
-            None => self.as_named(),
-        };
+        let NamedStacks { stacks, region } =
+            match self.in_app(Stacks::Existing, client, output, terminal).await? {
+                Some(found) => NamedStacks::of(found.dependencies.keys()),
+                None => self.as_named(),
+            };
         Ok((stacks, region))
     }
 
     /// Returns the runs that destroy the stacks. There are several only if one run could not tell in which region a name is meant.
     pub async fn runs(
         &self,
+        among: Stacks,
         client: &Client,
         output: &Output,
         terminal: &Terminal,
     ) -> Result<Vec<NamedStacks>> {
-        Ok(match self.in_app(client, output, terminal).await? {
+        Ok(match self.in_app(among, client, output, terminal).await? {
             Some(found) if found.has_ambiguous_name => region_runs::split(found.dependencies),
             Some(found) => vec![NamedStacks::of(found.dependencies.keys())],
             None => vec![self.as_named()],
@@ -197,6 +207,7 @@ impl Deployed<'_> {
     /// arguments are plain names.
     async fn in_app(
         &self,
+        among: Stacks,
         client: &Client,
         output: &Output,
         terminal: &Terminal,
@@ -218,9 +229,15 @@ impl Deployed<'_> {
                 .hint("`cdkdctl list` shows their names, and `--all` selects all"));
         }
         let patterns = if self.all { top_level(&app, client)? } else { app.stacks.clone() };
+
+        // The line is read first, because a run leaves it only after it has locked its stacks.
+        let awaited = match among {
+            Stacks::Existing => BTreeSet::new(),
+            Stacks::ExistingOrAwaited => client.awaited_stacks().await?,
+        };
         let deployed = client.stacks().await?;
         let mut dependencies = self.keys(&assembly, named(&assembly, &patterns, find_by_path)?, client)?;
-        dependencies.retain(|key, _| deployed.iter().any(|stack| stack.key == *key));
+        dependencies.retain(|key, _| awaited.contains(key) || deployed.iter().any(|stack| stack.key == *key));
         if dependencies.is_empty() {
             let message = format!("no stack of the app that matches `{}` is deployed", patterns.join(" "));
             return Err(Error::of(Code::StackNotFound, message).hint("`cdkdctl status` lists all stacks"));
