@@ -1,6 +1,7 @@
 //! A delete that keeps failing blocks nothing.
 
 use cdkd_e2e::{App, Handler, QUEUE, Stack, World, setting, success, world};
+use cdkd_test_support::failures::{add_failing_end, refuse_failing_ends};
 use serde_json::{Value, json};
 
 use super::resources::resource;
@@ -133,4 +134,25 @@ fn a_producer_keeps_what_a_leftover_imports_and_deploys() {
         .output();
     world.deploy(app(false));
     assert!(!world.queue_lives(&queue));
+}
+
+#[test]
+fn the_release_of_a_leftover_changes_no_other_resource() {
+    let world = world();
+    refuse_failing_ends(&world.aws).unwrap();
+    let release = ["release", "OnlyThat", "--resource", "only-that-old", "--yes"];
+    replace_full_bucket(&world, "OnlyThat", ["only-that-old", "only-that-new"]);
+
+    let files = resource("AWS::S3::Bucket", &json!({ "BucketName": "only-that-new" }));
+    let mut failing = json!({ "Resources": { "Files": files, "P": setting(&json!("2")) } });
+    add_failing_end(&mut failing);
+    world
+        .deploy_with(Stack::new("OnlyThat", &failing), json!({ "options": { "rollback": false } }))
+        .refused("ProvisioningFailed");
+
+    run(world.aws.api(), &release).refuses("deploy the app first");
+    assert_eq!(world.held("OnlyThat"), "2");
+
+    world.deploy(bucket("OnlyThat", "only-that-new", "2"));
+    run(world.aws.api(), &release).shows("OnlyThat");
 }

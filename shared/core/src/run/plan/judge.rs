@@ -139,7 +139,7 @@ impl Judge<'_> {
             let errors = plan.check_consumers(deployment, self.around, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
             let removal = if task.requests.only_forgets {
-                check_forgetting(stack.plan())
+                check_forgetting(stack.plan()).and_then(|()| deployment.stack.check_giving_up(stack.plan()))
             } else {
                 deployment.stack.check_revert(stack.plan())
             };

@@ -79,6 +79,26 @@ impl UnplannedStack {
             .hint("deploy its app, which shows these changes and also reverts the drift"))
     }
 
+    /// Refuses to give up a leftover if the run would also put other values into use, such as a new one of an SSM parameter.
+    ///
+    /// # Errors
+    /// Returns `CannotRelease`.
+    pub fn check_giving_up(&self, plan: &Plan) -> Result<()> {
+        if self.stack.inputs.config.given_up.is_empty() {
+            return Ok(());
+        }
+
+        let found = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
+        let Some((step, change)) = found else { return Ok(()) };
+
+        let message = format!(
+            "{} cannot only give up a leftover, because that would also change {change} of `{}`",
+            self.key(),
+            step.id
+        );
+        Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this again"))
+    }
+
     /// Takes the leftovers out of the plan of a run that is not meant to delete them.
     pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
         let given_up = &self.stack.inputs.config.given_up;
