@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::restoration::identity_of;
+use super::restoration::{Restoration, identity_of};
 use super::{Operation, Step};
 use crate::name::RecordKey;
 use crate::schedule::reachable;
@@ -49,6 +49,13 @@ impl SparedLeftovers {
         Self { postponed: steps.map(key_of).collect(), ..Self::default() }
     }
 
+    /// Spares the leftovers that are older than what a rollback undoes, and the deletes that wait for them.
+    pub fn of_rollback(deletes: &[Step], restoration: &Restoration) -> Self {
+        let older = with_waiting(deletes, |state| restoration.is_older_leftover(state));
+        let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
+        Self { postponed: steps.map(key_of).collect(), ..Self::default() }
+    }
+
     pub fn has(&self, id: &str, state: &ResourceState) -> bool {
         [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(id, state)))
     }
@@ -82,13 +89,16 @@ pub fn is_called(id: &str, state: &ResourceState, name: &str) -> bool {
 
 /// Returns the ids of the deletes that have failed before, and of those that wait for them.
 pub fn stuck(deletes: &[Step]) -> BTreeSet<String> {
-    let failed = deletes
-        .iter()
-        .filter(|step| step.before.as_ref().is_some_and(|state| state.failed_delete().is_some()));
+    with_waiting(deletes, |state| state.failed_delete().is_some())
+}
+
+/// Returns the ids of the deletes of some resources, and of those that wait for them.
+fn with_waiting(deletes: &[Step], is_meant: impl Fn(&ResourceState) -> bool) -> BTreeSet<String> {
+    let meant = deletes.iter().filter(|step| step.before.as_ref().is_some_and(&is_meant));
     let waiting_for = |id: &String| {
         deletes.iter().filter(|step| step.needs.contains(id)).map(|step| step.id.clone()).collect()
     };
-    reachable(failed.map(|step| step.id.clone()), waiting_for).into_iter().collect()
+    reachable(meant.map(|step| step.id.clone()), waiting_for).into_iter().collect()
 }
 
 /// Returns the command with which a stack gives up a leftover.

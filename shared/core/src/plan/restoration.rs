@@ -165,6 +165,14 @@ impl Restoration {
         }
     }
 
+    /// Whether the earlier deploy had already given up a resource that the rollback may not delete, and whose delete has failed.
+    pub(super) fn is_older_leftover(&self, state: &ResourceState) -> bool {
+        state.failed_delete().is_some()
+            && matches!(state.origin(), Some(Origin::Create { .. }))
+            && !self.has_anywhere(state)
+            && !self.may_delete(state, true)
+    }
+
     /// Lets the steps leave in AWS what the rollback may not delete. Returns a warning for each resource that certainly stays.
     pub fn spare(&self, steps: &mut [Step]) -> Vec<String> {
         let mut warnings = Vec::new();

@@ -82,6 +82,12 @@ fn a_run_that_only_tries_a_delete_again_is_not_the_last_deploy() {
 
     world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "stacks": ["TriedAgain"] })).output();
     assert_eq!(world.held("TriedAgain"), "1");
+
+    // The delete is still pending after the rollback.
+    let api = world.aws.api();
+    api.delete_object("tried-again-old", "order").unwrap();
+    world.deploy(bucket("TriedAgain", "tried-again-new", "3"));
+    assert!(api.list_objects("tried-again-old", "").is_err());
 }
 
 #[test]

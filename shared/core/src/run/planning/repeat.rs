@@ -106,6 +106,8 @@ impl UnplannedStack {
             plan.spared_leftovers = SparedLeftovers::all(&plan.deletes, &self.record, given_up);
         } else if self.only_forgets {
             plan.spared_leftovers = SparedLeftovers::only_stuck(&plan.deletes);
+        } else if let Some(restoration) = self.restoration().filter(|_| !self.reason().leaves()) {
+            plan.spared_leftovers = SparedLeftovers::of_rollback(&plan.deletes, restoration);
         }
         plan.spared_leftovers.apply(&mut plan.deletes);
     }
