@@ -105,6 +105,10 @@ fn a_second_prune_names_a_leftover_and_ends() {
     assert!(output["warnings"].to_string().contains("`prune-full` of `Files` stays in AWS"), "{output}");
     assert!(world.aws.record("PruneGoes").unwrap().is_none());
     assert_eq!(world.aws.api().list_objects("prune-full", "").unwrap(), ["order"]);
+
+    world.run("cdkd-deploy", &json!({ "rollbackTo": "previous", "appName": "full-bucket" })).output();
+    assert_eq!(world.held("PruneGoes"), "1");
+    assert_eq!(world.aws.api().list_objects("prune-full", "").unwrap(), ["order"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::config::{RunConfig, StackOfLevel};
-use super::history::{Entry, StoredEntry};
+use super::history::{Entry, StoredEntry, only_follows};
 use crate::assembly::input::Claims;
 use crate::error::Result;
 use crate::format::{self, Format};
@@ -87,7 +87,7 @@ impl DeploySummary {
             let Some(place) = places.get(stack.key()) else {
                 continue;
             };
-            if config.reason == StackReason::Follower {
+            if only_follows(stack) {
                 continue;
             }
             let changes = StoredEntry::is_needed(stack, &planned.plan)?;

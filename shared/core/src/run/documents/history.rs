@@ -14,7 +14,7 @@ use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
 use crate::plan::leftovers::stuck;
 use crate::plan::ownership::has_generated_id;
-use crate::plan::restoration::{ResourceIdentities, identity_of, published_resources};
+use crate::plan::restoration::{Earlier, ResourceIdentities, identity_of, published_resources};
 use crate::plan::retained::Retained;
 use crate::plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
 use crate::resource_types::holds_data;
@@ -191,11 +191,21 @@ impl StoredEntry {
             }
             let state = step.before.as_ref()?;
             let stays = (step.operation == Operation::Retain || step.retains()) && !is_lost(step);
+            // A stack that leaves gives up what it fails to delete a second time. A rollback finds out whether that still exists.
+            let may_be_abandoned = own.reason.leaves()
+                && state.failed_delete().is_some()
+                && holds_data(state.resource_type())
+                && Earlier::Retained(state).can_return();
             let removal = match state.destination() {
                 Some(to) => {
                     Removal::Moved { to, state: may_outlive_stack(state).then(|| Box::new(state.clone())) }
                 }
                 None if stays => Removal::Retained(Box::new(state.clone())),
+                None if may_be_abandoned => {
+                    let mut state = state.clone();
+                    state.set_failed_delete(None);
+                    Removal::Retained(Box::new(state))
+                }
                 None => Removal::Deleted,
             };
             Some((identity_of(state), removal))
@@ -235,7 +245,7 @@ impl StoredEntry {
             rollback_triggers: settings.rollback_triggers,
             expires_at: settings.expires_at,
         };
-        let kind = if own.reason == StackReason::Follower { RunKind::Follow } else { task.kind };
+        let kind = if only_follows(stack) { RunKind::Follow } else { task.kind };
         Ok(Some((
             EntryKey {
                 at: stack.begun_at,
@@ -246,6 +256,21 @@ impl StoredEntry {
             stored,
         )))
     }
+}
+
+/// Whether a stack is no part of what its run deploys: it is a follower, or an earlier run has pruned it and failed in a delete.
+pub(super) fn only_follows(stack: &UnplannedStack) -> bool {
+    let record = &stack.record;
+    let was_pruned =
+        record.deploy().is_some_and(|deploy| deploy.is_dissolving) && before(stack) == Before::Other;
+    let mut states = record.resources().chain(record.pending_states());
+    let ends_prune = stack.reason().leaves()
+        && stack.restoration().is_none()
+        && was_pruned
+        && !record.has_unfinished_moves()
+        && states.any(|(_, state)| state.failed_delete().is_some());
+
+    stack.reason() == StackReason::Follower || ends_prune
 }
 
 /// Whether a resource with data could be found again after its stack is gone, without mistaking a later one of its name for it.
