@@ -20,6 +20,11 @@ pub fn abandons_data(step: &Step) -> bool {
     step.has_empty_successor || is_store && is_replaced && step.retains()
 }
 
+/// Whether a step is that of a resource without data, which gives up a store of another stack for an empty one.
+pub fn gives_up_store(step: &Step) -> bool {
+    step.has_empty_successor && !holds_data(&step.type_name)
+}
+
 /// Returns the resource with data that a step replaces because the template gives its logical id another type.
 pub fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;

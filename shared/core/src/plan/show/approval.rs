@@ -40,16 +40,16 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
         about(
             "it may delete the data in",
             resources(plans, |resource| {
-                resource.loses_data && !resource.is_retained() && !resource.gives_up_store()
+                resource.loses_data && !resource.is_retained() && !resource.gives_up_store
             }),
         ),
         about(
             "it may put an empty store in the place of",
             resources(plans, |resource| {
-                resource.loses_data && resource.is_retained() && !resource.gives_up_store()
+                resource.loses_data && resource.is_retained() && !resource.gives_up_store
             }),
         ),
-        about("it may give an empty store to", resources(plans, ResourceView::gives_up_store)),
+        about("it may give an empty store to", resources(plans, |resource| resource.gives_up_store)),
         about("it may remove what these stacks read:", losers.iter().map(String::as_str).collect()),
         change_of_owner(plans),
         about("it ends the termination protection of", stacks(plans, StackView::ends_protection)),

@@ -12,7 +12,7 @@ use super::stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Reader, ResourceView, StackView,
     UncertainInputs,
 };
-use crate::plan::losses::loses_data;
+use crate::plan::losses::{gives_up_store, loses_data};
 use crate::plan::{Operation, Phase, Plan, Step, rights};
 use crate::resource_types::{Grant, facts, holds_data};
 use crate::state::ResourceState;
@@ -206,6 +206,7 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         refuses_replacement: step.refuses_replacement,
         policy,
         loses_data: loses_data(step),
+        gives_up_store: gives_up_store(step),
         returns: step.restores.clone(),
         is_created_empty: around.goes_back
             && matches!(step.operation, Operation::Create | Operation::Replace)

@@ -12,7 +12,6 @@ use super::differences::Difference;
 use super::secrets::Plaintexts;
 use crate::plan::Operation;
 use crate::plan::rights::{Right, StatementChange};
-use crate::resource_types::{companion, holds_data};
 use crate::state::ResourceLocation;
 use crate::state::field::{Field, or_default, present};
 use crate::template::DeletionPolicy;
@@ -117,6 +116,9 @@ pub struct ResourceView {
     pub policy: Option<DeletionPolicy>,
     #[serde(skip_serializing_if = "Not::not")]
     pub loses_data: bool,
+    /// Whether the resource has no data of its own, and gives up a store of another stack for an empty one.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub gives_up_store: bool,
     /// In a rollback, the physical id of the earlier resource that returns instead of a new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub returns: Option<String>,
@@ -340,12 +342,6 @@ impl ResourceView {
     /// Whether the resource stays in AWS when it leaves or is replaced.
     pub(super) fn is_retained(&self) -> bool {
         self.is(Operation::Retain) || self.policy.is_some_and(DeletionPolicy::retains)
-    }
-
-    /// Whether the resource has no data of its own, and gives up a store of another stack for an empty one.
-    pub(super) fn gives_up_store(&self) -> bool {
-        let is_retyped = self.because.as_ref().is_some_and(|paths| paths.iter().any(|path| path == "Type"));
-        self.loses_data && !is_retyped && !holds_data(&self.type_name) && companion(&self.type_name).is_none()
     }
 
     /// Whether the step ends the resource's time in the stack, or may do so.

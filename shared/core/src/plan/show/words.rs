@@ -19,9 +19,7 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
     Some(match (resource.may_replace, resource.policy) {
-        _ if resource.gives_up_store() => {
-            "it gives up a store of another stack, and the app gets an empty one"
-        }
+        _ if resource.gives_up_store => "it gives up a store of another stack, and the app gets an empty one",
         (true, Some(Retain | RetainExceptOnCreate)) if resource.loses_data => {
             "may be replaced by an empty one, the old one would stay in AWS"
         }

@@ -9,10 +9,10 @@ use crate::plan::companions::works_on;
 use crate::plan::identity::kind_of;
 use crate::plan::leftovers::release_command;
 use crate::plan::losses::{
-    abandons_data, breaks_protection, is_left_to_aws, loses_data, retyped_store, undoes_move,
+    abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store, undoes_move,
 };
 use crate::plan::{Operation, Step};
-use crate::resource_types::{companion, holds_data};
+use crate::resource_types::companion;
 use crate::state::ResourceState;
 
 /// A step that may lose data which a guard protects.
@@ -30,11 +30,6 @@ impl Loss<'_> {
         self.names().qualified(&self.step.logical_id)
     }
 
-    /// Whether the step is that of a resource which has used the store.
-    fn is_of_user(&self) -> bool {
-        self.step.has_empty_successor && !holds_data(&self.step.type_name)
-    }
-
     fn message(&self) -> String {
         let step = self.step;
         let name = self.name();
@@ -47,7 +42,7 @@ impl Loss<'_> {
                 "`{name}` changes its type from {old_type} to {type_name}, so it would be replaced by an empty one"
             );
         }
-        if self.is_of_user() {
+        if gives_up_store(step) {
             return format!(
                 "the deploy may give `{name}` an empty store in the place of one in another stack"
             );
@@ -163,7 +158,7 @@ impl RunPlan<'_> {
                 stack = key.stack
             ));
         }
-        if loss.is_of_user() {
+        if gives_up_store(step) {
             return Some(
                 "to move the store, deploy both stacks with `--moves auto`, or list it in a mapping file (`--moves FILE`); otherwise "
                     .to_owned(),
