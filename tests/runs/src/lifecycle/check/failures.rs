@@ -17,10 +17,22 @@ pub fn has_reason(cloud: &Cloud, played: &Played, error: &Value) -> bool {
     match (text(error, "code"), text(&error["details"], "awsCode")) {
         ("StackHasActiveImportsError", _) => !played.imported.is_empty(),
         ("CustomNamedResourceReplacement", _) | (_, "NotUpdatable") => is_named,
+        ("DataLossRefused", _) => changes_type(cloud, played, id),
         (_, "InvalidRequest") => resource.to_string().contains(INVALID),
         (_, "AlreadyExists") => collides(cloud, played, id),
         _ => false,
     }
+}
+
+/// Whether the template gives another type to the logical id of a thing that the stack has.
+fn changes_type(cloud: &Cloud, played: &Played, id: &str) -> bool {
+    let Some(new_type) = played.template["Resources"][id]["Type"].as_str() else { return false };
+
+    cloud.objects.iter().any(|((type_name, _), object)| {
+        object.owner == Some(played.stack)
+            && object.origin["Resources"][id]["Type"] == *type_name
+            && type_name != new_type
+    })
 }
 
 /// Whether a name in the template of a resource is that of a thing which it cannot have.
