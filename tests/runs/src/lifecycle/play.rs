@@ -39,6 +39,10 @@ struct Player<'a> {
     last_good: Option<(StackName, Value)>,
     /// The outcomes of the runs since, with their stacks.
     later_runs: Vec<(StackName, String)>,
+    /// The hint of the last run, if that has failed.
+    hint: String,
+    /// The losses of data that the user allows.
+    allowed_losses: Vec<String>,
 }
 
 pub async fn play(account: &Account, history: &History, family: usize) -> Result<Coverage, Violation> {
@@ -51,6 +55,8 @@ pub async fn play(account: &Account, history: &History, family: usize) -> Result
         torn: BTreeSet::new(),
         last_good: None,
         later_runs: Vec::new(),
+        hint: String::new(),
+        allowed_losses: Vec::new(),
     };
     let mut coverage = Coverage { histories: 1, ..Coverage::default() };
     for (number, step) in history.steps.iter().enumerate() {
@@ -110,6 +116,8 @@ impl Player<'_> {
         let was_torn = self.torn.contains(&stack);
         let played = self.run(change, template, faults, imported).await;
         check::check(&mut self.account.things.cloud.borrow_mut(), &played, was_torn)?;
+        let hint = played.error.as_ref().and_then(|error| error["hint"].as_str());
+        hint.unwrap_or_default().clone_into(&mut self.hint);
         if !played.imported.is_empty() {
             self.execute(IMPORTER, &Value::Null, json!({}), &[]).await;
         }
@@ -155,6 +163,9 @@ impl Player<'_> {
         let mut input = json!({ "options": { "rollback": !change.no_rollback } });
         if !identifiers.is_empty() {
             input["adopt"] = json!({ stack: identifiers });
+        }
+        if !self.allowed_losses.is_empty() {
+            input["allowDataLoss"] = json!(self.allowed_losses);
         }
         account.lambda.tune(Tuning {
             no_service_calls: change.no_service_calls,

@@ -16,8 +16,14 @@ use crate::run::Run;
 /// The number of writes that the cloud has seen, and the outputs of a stack.
 type Picture = (usize, Map<String, Value>);
 
+/// Returns the losses of data that a hint asks the user to allow.
+fn losses_to_allow(hint: &str) -> Vec<String> {
+    let values = hint.split("--allow-data-loss ").skip(1);
+    values.map(|value| value.trim_end_matches([' ', '`']).to_owned()).collect()
+}
+
 impl Player<'_> {
-    /// Deploys the last good template after failed runs of its stack, at the latest with the things to take over. Returns whether
+    /// Deploys the last good template after failed runs of its stack, at the latest with the flags of a hint. Returns whether
     /// the history has ended so.
     pub(super) async fn check_way_on(&mut self) -> Result<bool, Violation> {
         let Some((stack, template)) = self.last_good.clone() else { return Ok(false) };
@@ -30,7 +36,14 @@ impl Player<'_> {
         for adopts in [false, true] {
             self.account.tell(|| "---- the way on".to_owned());
             let change = Change { stack: usize::from(stack != STACKS[0]), adopts, ..Change::default() };
-            if self.run_and_check(&change, template.clone(), &[], Map::new()).await? == "deployed" {
+            let mut outcome = self.run_and_check(&change, template.clone(), &[], Map::new()).await?;
+
+            self.allowed_losses = losses_to_allow(&self.hint);
+            if !self.allowed_losses.is_empty() {
+                outcome = self.run_and_check(&change, template.clone(), &[], Map::new()).await?;
+                self.allowed_losses.clear();
+            }
+            if outcome == "deployed" {
                 return Ok(true);
             }
         }
