@@ -44,7 +44,7 @@ fn way(type_name: &str) -> (&'static str, &'static str) {
             "By cdkd itself",
             "cdkd deploys nested stacks, and invokes the handlers of custom resources, also those of `Custom::*`.",
         ),
-        Ok(ProviderKind::SingleResourceStack) => (
+        Ok(ProviderKind::SingleResourceStack | ProviderKind::TemporaryStack) => (
             "In a single-resource stack",
             "CloudFormation makes each in a [stack of its own](internals/decisions/single-resource-stacks.md).",
         ),

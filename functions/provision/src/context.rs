@@ -9,6 +9,7 @@ use cdkd_aws::providers::cloud_control::CloudControl;
 use cdkd_aws::providers::live::LiveResources;
 use cdkd_aws::providers::schedules::Schedule;
 use cdkd_aws::providers::service_apis::ServiceApis;
+use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
@@ -35,7 +36,7 @@ pub(crate) fn rate(provider: ProviderKind, type_name: &str) -> &str {
         ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
             "Cloud Control, changes"
         }
-        ProviderKind::SingleResourceStack => "CloudFormation",
+        ProviderKind::SingleResourceStack | ProviderKind::TemporaryStack => "CloudFormation",
         ProviderKind::Service | ProviderKind::Custom => {
             type_name.rsplit_once("::").map_or(type_name, |(service, _)| service)
         }
@@ -77,6 +78,11 @@ impl<'s> Context<'s> {
 
     pub fn region(&self) -> &Region {
         &self.session.key.region
+    }
+
+    pub fn stacks(&self) -> SingleResourceStacks<'_> {
+        let Session { key, run, .. } = self.session;
+        SingleResourceStacks { invocation: &self.acting, key, run, margin: self.margin }
     }
 
     pub async fn wait_for_turn(&self, rate: &str) {

@@ -39,6 +39,7 @@ use crate::providers::cloud_control::CloudControlProvider;
 use crate::providers::custom::CustomProvider;
 use crate::providers::service::ServiceProvider;
 use crate::providers::single_resource_stack::StackProvider;
+use crate::providers::temporary_stack::TemporaryStackProvider;
 use crate::watch::Watch;
 
 /// How many records of other stacks are held at once.
@@ -55,6 +56,7 @@ pub(crate) struct AwsHost<'s> {
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
     stack: StackProvider<'s>,
+    temporary_stack: TemporaryStackProvider<'s>,
     custom: CustomProvider<'s>,
 }
 
@@ -78,6 +80,7 @@ impl<'s> AwsHost<'s> {
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),
             stack: StackProvider::new(context),
+            temporary_stack: TemporaryStackProvider(context),
             custom: CustomProvider::new(context),
         }
     }
@@ -119,6 +122,7 @@ impl Host for AwsHost<'_> {
                 &self.cloud_control
             }
             ProviderKind::SingleResourceStack => &self.stack,
+            ProviderKind::TemporaryStack => &self.temporary_stack,
             ProviderKind::Custom => &self.custom,
         }
     }

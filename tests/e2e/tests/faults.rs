@@ -205,7 +205,7 @@ fn p2_what_a_failed_create_left_is_deleted_and_the_first_error_is_reported() {
 }
 
 #[test]
-fn p21_an_update_removes_the_empty_values_that_aws_has_added() {
+fn p21_empty_values_that_aws_has_added_do_not_stop_an_update() {
     let world = world();
     let app = |metric: &str| {
         let visibility = json!({ "CloudWatchMetricsEnabled": true, "MetricName": metric, "SampledRequestsEnabled": false });

@@ -104,8 +104,7 @@ fn several_indexes_of_a_table_change_in_one_deploy_and_are_rolled_back() {
     world.aws.api().json(Json::DynamoDb, "PutItem", &item).unwrap();
 
     // The third index fails, although DynamoDB has created it.
-    let error =
-        json!({ "HandlerErrorCode": "GeneralServiceException", "StatusMessage": "the backfill has failed" });
+    let error = json!({ "HandlerErrorCode": "NotStabilized", "StatusMessage": "the backfill has failed" });
     world.fault(&json!({
         "type": "AWS::DynamoDB::Table", "operation": "UPDATE", "match": "by-d", "mode": "event", "after": true, "error": error,
     }));

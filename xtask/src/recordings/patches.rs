@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use cdkd_build::workspace;
 use cdkd_core::name::RecordKey;
+use cdkd_core::plan::update_route::Route;
 use cdkd_core::schema::{PropertyPath, TypeSchema};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, plan, services};
@@ -21,8 +22,8 @@ struct Update<'r> {
     schema: &'r TypeSchema,
     live: Value,
     desired: Value,
-    /// What cdkd sends first, and what it sends if Cloud Control refuses that.
-    patches: [Vec<Value>; 2],
+    patch: Vec<Value>,
+    route: Route,
 }
 
 fn with_tag(schema: &TypeSchema, model: &Value, key: &str) -> Value {
@@ -57,19 +58,25 @@ fn updates(recording: &Recording) -> Result<Vec<Update<'_>>, Error> {
         }
         let mut row = ResourceState::new(&schema.type_name, &recording.physical_id);
         row.set_properties(before.clone());
-        let first = plan::patch(schema, &before, &desired);
-        let mut patches = [first.clone(), plan::complete_patch(schema, &live, &desired, &first)];
-        for patch in &mut patches {
-            plan::drop_refused_echoes(&schema.type_name, &live, &desired, patch);
-            plan::keep_tags_of_others(schema, &record, &row, &live, patch)?;
-            plan::keep_items_of_others(&row, &live, patch)?;
+        let route = Route::choose(schema, &before, &desired);
+        if route.begins_with_stack() {
+            continue;
         }
+
+        let mut patch = plan::patch(schema, &before, &desired);
+        if plan::depends_on_model(schema, &patch) {
+            plan::complete_patch(schema, &live, &desired, &mut patch);
+        }
+        plan::drop_refused_echoes(&schema.type_name, &live, &desired, &mut patch);
+        plan::keep_tags_of_others(schema, &record, &row, &live, &mut patch)?;
+        plan::keep_items_of_others(&row, &live, &mut patch)?;
         updates.push(Update {
             name: format!("{}, {change}", recording.name),
             schema,
             live: live.clone(),
             desired,
-            patches,
+            patch,
+            route,
         });
     }
     Ok(updates)
@@ -93,22 +100,18 @@ impl Update<'_> {
         keys.find(|key| (*key == FOREIGN || key.starts_with("aws:")) && is_lost(key)).map(str::to_owned)
     }
 
-    /// `faults` are those of the model after each patch, and those of the model as it is.
-    fn verdict(&self, [first, second, recorded]: &[Vec<String>; 3]) -> Verdict {
-        let (sent, faults) =
-            if first.is_empty() { (&self.patches[0], first) } else { (&self.patches[1], second) };
-        if let Some(key) = self.lost_tag(sent) {
+    /// Takes the faults of the model after the patch, and those of the model as it is.
+    fn verdict(&self, [faults, recorded]: &[Vec<String>; 2]) -> Verdict {
+        if let Some(key) = self.lost_tag(&self.patch) {
             Verdict::Wrong(format!("the tag `{key}` is lost"))
         } else if let Some(fault) = faults.iter().find(|fault| !recorded.contains(fault)) {
             Verdict::Wrong(fault.clone())
-        } else if first.is_empty() {
+        } else if faults.is_empty() {
             Verdict::Right
-        } else if second.is_empty() {
-            Verdict::Explained("the recorded model is invalid, and the second patch makes it valid")
+        } else if self.route == Route::PatchThenStack {
+            Verdict::Explained("the recorded model is invalid, so a temporary stack gets the update")
         } else {
-            Verdict::Explained(
-                "the recorded model is invalid where a patch has to keep it, and the patch adds no fault",
-            )
+            Verdict::Wrong(format!("the update has no other route: {}", faults.join(", ")))
         }
     }
 }
@@ -123,7 +126,7 @@ pub(super) fn check(recordings: &[Recording]) -> Result<Vec<(String, Verdict)>, 
         }
     }
     let line = |update: &Update<'_>| {
-        json!({ "type": update.schema.type_name, "live": update.live, "desired": update.desired, "patches": update.patches })
+        json!({ "type": update.schema.type_name, "live": update.live, "desired": update.desired, "patches": [update.patch] })
             .to_string()
             + "\n"
     };
@@ -135,7 +138,7 @@ pub(super) fn check(recordings: &[Recording]) -> Result<Vec<(String, Verdict)>, 
     let output = fs::write(&input, all.iter().map(line).collect::<String>())
         .and_then(|()| python.stdin(File::open(&input)?).stderr(Stdio::inherit()).output())
         .map_err(|error| format!("{}: {error}", input.display()))?;
-    let faults = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<[Vec<String>; 3]>();
+    let faults = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<[Vec<String>; 2]>();
     let faults: Vec<_> = faults.map_while(Result::ok).collect();
     if faults.len() != all.len() {
         return Err("`infra/local/check_patches.py` has failed".to_owned());

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_aws::providers::remaining_resources::{Call, RemainingResource};
-use cdkd_aws::providers::single_resource_stacks::SingleResourceStacks;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
 use cdkd_core::Result;
@@ -68,7 +67,7 @@ impl Provider for StackProvider<'_> {
         Box::pin(async move {
             let response = match remains::Address::parse(address.identifier) {
                 Some(place) => self.remaining(place).read(address.type_name).await,
-                None => self.stacks().read(address.type_name, address.identifier).await,
+                None => self.context.stacks().read(address.type_name, address.identifier).await,
             };
             self.context.secrets.gated(response, |model| model)
         })
@@ -87,9 +86,10 @@ impl Provider for StackProvider<'_> {
                 secrets.gated(self.remaining(place).delete_empty_stack().await, |()| ())?;
                 return Ok(None);
             }
-            secrets.gated(self.stacks().find_delete(address.type_name, address.identifier).await, |found| {
-                found.map(|status| secrets.status(status))
-            })
+            secrets.gated(
+                self.context.stacks().find_delete(address.type_name, address.identifier).await,
+                |found| found.map(|status| secrets.status(status)),
+            )
         })
     }
 
@@ -120,7 +120,7 @@ impl Provider for StackProvider<'_> {
         Box::pin(async move {
             self.has_failed.set(true);
             for (_, url) in self.waiting.take() {
-                self.stacks().stop_waiting(&url).await;
+                self.context.stacks().stop_waiting(&url).await;
             }
         })
     }
@@ -131,13 +131,8 @@ impl<'s> StackProvider<'s> {
         Self { context, waiting: RefCell::default(), has_failed: Cell::new(false), turn: Mutex::default() }
     }
 
-    fn stacks(&self) -> SingleResourceStacks<'s> {
-        let Session { key, run, .. } = self.context.session;
-        SingleResourceStacks { invocation: &self.context.acting, key, run, margin: self.context.margin }
-    }
-
     fn remaining<'a>(&'a self, address: remains::Address<'a>) -> RemainingResource<'a> {
-        RemainingResource { stacks: self.stacks(), address, turn: &self.turn }
+        RemainingResource { stacks: self.context.stacks(), address, turn: &self.turn }
     }
 
     async fn progress(
@@ -147,7 +142,7 @@ impl<'s> StackProvider<'s> {
     ) -> Result<ProviderResult<Progress>> {
         let response = match Call::parse(request_token) {
             Some(call) => self.remaining(call.address).follow(call).await,
-            None => self.stacks().follow(request_token).await,
+            None => self.context.stacks().follow(request_token).await,
         };
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             self.waiting.borrow_mut().remove(request_token);
@@ -186,7 +181,7 @@ impl<'s> StackProvider<'s> {
         if let Some(mut state) = state {
             // An earlier try may have imported it.
             if state.stack().is_none() {
-                match self.stacks().import(&intent, desired, &state).await {
+                match self.context.stacks().import(&intent, desired, &state).await {
                     Ok(stack) => state.set_stack(&stack),
                     Err(refused) => return Ok(Err(refused)),
                 }
@@ -195,7 +190,7 @@ impl<'s> StackProvider<'s> {
                 imported.apply(&mut record.borrow_mut());
             }
             intent.identifier = state.stack().map(str::to_owned);
-            if let Err(refused) = self.stacks().check_update(&intent, &state, desired).await {
+            if let Err(refused) = self.context.stacks().check_update(&intent, &state, desired).await {
                 return Ok(Err(refused));
             }
         }
@@ -208,7 +203,7 @@ impl<'s> StackProvider<'s> {
         if let Some(address) = handle.as_ref().and_then(|(_, state)| remains::Address::of(state)) {
             return Ok(self.remaining(address).refuse_new_wait());
         }
-        match self.stacks().send(&intent, desired, handle.as_ref()).await {
+        match self.context.stacks().send(&intent, desired, handle.as_ref()).await {
             Ok(progress) => self.undo_changes(&intent, progress).await,
             refused => Ok(refused),
         }
@@ -257,7 +252,7 @@ impl<'s> StackProvider<'s> {
             None => self.context.cloud.create(type_name, &live, token).await,
         };
         let status = match sent {
-            Ok(sent) => self.stacks().wait(&self.context.cloud, sent).await,
+            Ok(sent) => self.context.stacks().wait(&self.context.cloud, sent).await,
             Err(refused) => Err(refused),
         };
         Ok(status.map(|status| match status {
@@ -278,7 +273,7 @@ impl<'s> StackProvider<'s> {
         loop {
             let response = match remains::Address::parse(stack) {
                 Some(address) => self.remaining(address).leave().await.map(|()| true),
-                None => self.stacks().leave_resource(stack).await,
+                None => self.context.stacks().leave_resource(stack).await,
             };
             match response {
                 Ok(is_done) => return is_done,

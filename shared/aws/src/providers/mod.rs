@@ -15,3 +15,4 @@ pub mod service_apis;
 pub mod single_resource_stacks;
 mod stack_role;
 pub mod templates;
+pub mod temporary_stacks;

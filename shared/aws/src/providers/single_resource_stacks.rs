@@ -281,7 +281,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Every action on a stack may be repeated, because its name or its token makes CloudFormation recognize the first one.
-    async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
+    pub(super) async fn ask(&self, action: &'static str, input: Value) -> Result<Value, Failure> {
         let request = Service::CloudFormation.idempotent(action).with(input);
         self.invocation.aws.own_service_apis().ask(&request, &self.key.region).await
     }
@@ -480,7 +480,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Describes a stack. The description is empty if there is no such stack.
-    async fn find(&self, stack: &str) -> ProviderResult<Value> {
+    pub(super) async fn find(&self, stack: &str) -> ProviderResult<Value> {
         match self.ask("DescribeStacks", json!({ "StackName": stack })).await {
             Ok(mut response) => Ok(response["Stacks"][0].take()),
             Err(failure) if failure.message.contains("does not exist") => Ok(Value::Null),
@@ -489,7 +489,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns why the last operation on a stack has failed. Where a nested stack is the reason, its own reason says more.
-    async fn reason(&self, stack: &str, operation: Operation) -> String {
+    pub(super) async fn reason(&self, stack: &str, operation: Operation) -> String {
         let mut stack = stack.to_owned();
         let mut reason = "CloudFormation gives no reason".to_owned();
         loop {
@@ -509,7 +509,7 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    async fn explain(&self, stack: &str, change_set: Option<&str>, reason: String) -> String {
+    pub(super) async fn explain(&self, stack: &str, change_set: Option<&str>, reason: String) -> String {
         let operation = FailedOperation { region: &self.key.region, stack, change_set };
         self.invocation.aws.own_service_apis().explain(operation, reason).await
     }

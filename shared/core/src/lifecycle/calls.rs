@@ -64,6 +64,16 @@ impl Engine<'_> {
     /// [`Sent::state`].
     pub(super) fn call<'a>(
         &'a self,
+        request: Request,
+        state: Option<&'a ResourceState>,
+    ) -> Pending<'a, Result<End>> {
+        self.call_provider(self.provider_for(&request, state), request, state)
+    }
+
+    /// Does the same as [`Self::call`] with a given provider.
+    pub(super) fn call_provider<'a>(
+        &'a self,
+        provider: ProviderKind,
         mut request: Request,
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
@@ -74,7 +84,6 @@ impl Engine<'_> {
             {
                 return Ok(End::Later);
             }
-            let provider = self.provider_for(&request, state);
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
             let gives_permissions = plan::gives_permissions(&request.type_name);
@@ -320,13 +329,16 @@ impl Engine<'_> {
             self.delete_attribute_store(state).await?;
         }
         // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
-        // gets the same response. Only a handler would be asked to answer elsewhere.
-        if matches!(entries[..], [Entry::Accepted { .. }]) && !running.provider.responds_by_callback() {
+        // gets the same response.
+        if matches!(entries[..], [Entry::Accepted { .. }]) && !running.provider.needs_stored_tokens() {
             self.host.append_later(entries.clone());
         } else {
             self.append(entries.clone()).await?;
         }
-        if let (Some(Entry::Outcome { .. }), Some(open)) = (entries.first(), running.journal.open.first()) {
+        if let (Some(Entry::Outcome { outcome, .. }), Some(open)) =
+            (entries.first(), running.journal.open.first())
+        {
+            self.note_refused_patch(&open.intent, outcome);
             self.host.provider(running.provider).forget(&open.intent).await;
         }
         for entry in entries.into_iter().filter(|entry| !matches!(entry, Entry::Change(_))) {

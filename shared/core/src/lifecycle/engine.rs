@@ -10,7 +10,7 @@ use futures::lock::{Mutex, OwnedMutexGuard};
 use super::early::Interrupt;
 use super::host::{Host, Reach};
 use super::step_log::StepLog;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::protocol::call::{End, TimeBudget};
@@ -47,6 +47,8 @@ pub struct Engine<'h> {
     pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
     /// The steps for which a failed apply does not wait, because its rollback can begin without them.
     pub(super) dispensable: RefCell<BTreeSet<String>>,
+    /// The errors of the patches that Cloud Control has refused and that a temporary stack gets next, by logical id.
+    pub(super) refused_patches: RefCell<BTreeMap<String, Error>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
     /// The logical ids whose states stand or stood for each physical resource. It is made when it is first
@@ -137,6 +139,7 @@ impl<'h> Engine<'h> {
             permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { 0 }),
             usable: RefCell::default(),
             dispensable: RefCell::default(),
+            refused_patches: RefCell::default(),
             to_delete: RefCell::default(),
             index: RefCell::default(),
             locks: RefCell::default(),

@@ -29,6 +29,7 @@ mod step_log;
 mod steps;
 mod take_back;
 mod target;
+mod temporary_stack;
 mod undo;
 mod update;
 

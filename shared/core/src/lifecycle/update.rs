@@ -5,10 +5,11 @@ use serde_json::Value;
 use super::create::superseded;
 use super::engine::{Engine, finish, put};
 use super::target::{Target, with_placeholders};
+use super::temporary_stack::Update;
 use crate::error::Result;
 use crate::plan::irreversible;
 use crate::protocol::call::{End, Request};
-use crate::provider::{Fault, ProviderKind, Subject, choose, custom};
+use crate::provider::{ProviderKind, Subject, choose, custom};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
@@ -44,6 +45,20 @@ impl Target<'_> {
     }
 }
 
+/// Whether a patch for Cloud Control has to be fitted to the model that AWS has.
+fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
+    if patch.is_empty() {
+        return false;
+    }
+
+    // Cloud Control sets lists as a whole. The other providers change only the items that differ from those on record.
+    plan::changes_shared_list(target.type_name(), patch)
+        || plan::changes_tags(&target.schema, patch)
+        || plan::has_refused_echoes(target.type_name())
+        || irreversible::sets_any(target.type_name(), patch)
+        || plan::depends_on_model(&target.schema, patch)
+}
+
 impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
@@ -68,10 +83,10 @@ impl Engine<'_> {
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         let mut state = state.clone();
         while let Some(next) = self.intermediate_target(target, &state).await? {
-            finish!(self.send_patch(&next, &state).await?);
+            finish!(self.update_once(&next, &state).await?);
             state = self.resource(target.logical_id).unwrap_or(state);
         }
-        self.send_patch(target, &state).await
+        self.update_once(target, &state).await
     }
 
     async fn intermediate_target<'a>(
@@ -117,64 +132,37 @@ impl Engine<'_> {
         self.provider_for(&self.patch_request(target, state, patch, &[]), Some(state))
     }
 
-    async fn send_patch(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+    async fn update_once(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         let mut sent = target.clone();
         let mut after = target.after(state);
         let mut state = state.clone();
         self.share_embedded(&mut sent, &mut state, &mut after).await?;
-        let target = &sent;
-        let state = &state;
-        let own = target.patch(state);
-        if own.is_empty() {
-            return self.change(vec![put(target.logical_id, after)]).await;
-        }
-        // The call waits until AWS has finished the resource.
-        after.set_stabilizing(None);
-        let then = [put(target.logical_id, after)];
-        let provider = self.updater(target, state, &own);
-        let identifier = self.identifier(state);
-        let mut patch = own.clone();
-        // Cloud Control sets lists as a whole. The others change only the items that differ from those on record.
-        let sets_list =
-            plan::changes_shared_list(target.type_name(), &own) || plan::changes_tags(&target.schema, &own);
+
+        let patch = sent.patch(&state);
+        Box::pin(self.route_update(&Update { target: &sent, state: &state, after, patch })).await
+    }
+
+    /// Sends the patch of an update. See [`Request::has_fallback`].
+    pub(super) async fn send_patch(&self, update: &Update<'_>, has_fallback: bool) -> Result<End> {
+        let Update { target, state, .. } = update;
+        let mut patch = update.patch.clone();
+        let mut after = update.after.clone();
+
+        let provider = self.updater(target, state, &patch);
         if provider.patches_live_model()
-            && (sets_list
-                || plan::has_refused_echoes(target.type_name())
-                || irreversible::sets_any(target.type_name(), &own))
-            && let Some(live) = self.live_model(state, &identifier).await?
+            && needs_model(target, &patch)
+            && let Some(live) = self.live_model(state, &self.identifier(state)).await?
         {
             self.fit_to_model(target, state, &live, &mut patch)?;
         }
         if patch.is_empty() {
-            return self.change(then.to_vec()).await;
+            return self.change(vec![put(target.logical_id, after)]).await;
         }
-        let error = match self.call(self.patch_request(target, state, &patch, &then), Some(state)).await {
-            // The reason may be the model to which AWS has applied the patch (requirements P21, P24).
-            Err(error)
-                if provider.patches_live_model()
-                    && matches!(Fault::of(&error), Fault::Invalid | Fault::NotUpdatable) =>
-            {
-                error
-            }
-            end => return end,
-        };
-        let Some(live) = self.live_model(state, &identifier).await? else { return Err(error) };
-        let mut complete = plan::complete_patch(&target.schema, &live, &target.body, &own);
-        target.drop_unknown_secrets(state, &mut complete);
-        plan::drop_suspect_echoes(&target.schema, &live, &target.body, error.message(), &mut complete);
-        self.fit_to_model(target, state, &live, &mut complete)?;
-        // The same patch would only be refused again.
-        if complete == patch {
-            return Err(error);
-        }
-        if complete.is_empty() {
-            return self.change(then.to_vec()).await;
-        }
-        // The resource state counts as changed, so that this patch also goes to Cloud Control.
-        let mut state = state.clone();
-        state.set_incomplete(true);
-        let request = Request { is_second_try: true, ..self.patch_request(target, &state, &complete, &then) };
-        self.call(request, Some(&state)).await
+
+        // The call waits until AWS has finished the resource.
+        after.set_stabilizing(None);
+        let request = self.patch_request(target, state, &patch, &[put(target.logical_id, after)]);
+        self.call_provider(provider, Request { has_fallback, ..request }, Some(state)).await
     }
 
     /// Keeps in a patch the tags and list items that the template has not set, and drops the values that AWS would refuse.
@@ -185,8 +173,14 @@ impl Engine<'_> {
         live: &Value,
         patch: &mut Vec<Value>,
     ) -> Result<()> {
-        plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
         self.drop_irreversible(target, state, live, patch);
+        plan::complete_patch(&target.schema, live, &target.body, patch);
+        target.drop_unknown_secrets(state, patch);
+        if patch.is_empty() {
+            return Ok(());
+        }
+
+        plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
         if Safeguard::KeepForeignTags.is_on() {
             plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)?;
         }
@@ -194,7 +188,7 @@ impl Engine<'_> {
     }
 
     /// Drops what AWS cannot take back, unless a new template asks for just that.
-    fn drop_irreversible(
+    pub(super) fn drop_irreversible(
         &self,
         target: &Target<'_>,
         state: &ResourceState,

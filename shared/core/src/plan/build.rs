@@ -105,7 +105,7 @@ pub fn build_restoring(
                 planned_values.note(&step, planned_values.met.get());
                 doubts.extend(planned_values.met.get().map(|doubt| (id.clone(), doubt)));
                 warnings.extend(warning_of_type(&step));
-                warnings.extend(warning_about_kept_values(&step));
+                warnings.extend(super::update_route::warnings(&step));
                 warnings.extend(super::rotation::warning_about_new_value(&step));
                 warnings.extend(super::adopt::warning_of_replacement(&step));
                 applies.push(step);
@@ -208,22 +208,6 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
     (is_new && !step.is_forced() && step.restores.is_none() && step.provisioner.can_import()).then(|| {
         format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.physical_id())
-    })
-}
-
-/// Warns of properties that the template no longer has, and that no update can remove.
-fn warning_about_kept_values(step: &Step) -> Option<String> {
-    if step.operation != Operation::Update || !step.provisioner.patches_live_model() {
-        return None;
-    }
-    let before = step.before.as_ref()?;
-    let kept = super::kept_by_aws(&*schema::lookup(&step.type_name)?, before.properties(), &step.desired);
-    (!kept.is_empty()).then(|| {
-        format!(
-            "AWS keeps what `{}` had in {}, because no update resets it; set the value that you want",
-            step.id,
-            kept.join(", ")
-        )
     })
 }
 

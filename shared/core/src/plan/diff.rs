@@ -4,8 +4,6 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 
-use super::live::compare::is_nothing;
-
 use crate::error::{Code, Error, Result};
 use crate::resource_types::facts;
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
@@ -161,9 +159,21 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     operations
 }
 
-/// Returns the properties that are removed, and that no [`patch`] resets. A write-only part of a property counts unless another
-/// such part takes its place, as one form of a function's code does for another.
+/// Returns the properties that are removed, and that no [`patch`] resets.
 pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    let removed = changed(before, desired).into_iter().filter(|name| desired.get(name).is_none());
+    let never_reset = removed.filter(|name| reset(&schema.type_name, name, desired) == Some(Reset::Never));
+
+    removed_write_only(schema, before, desired).iter().map(ToString::to_string).chain(never_reset).collect()
+}
+
+/// Returns the write-only properties among those [that AWS keeps](kept_by_aws). A part of a property counts unless another
+/// such part takes its place, as one form of a function's code does for another.
+pub(super) fn removed_write_only<'s>(
+    schema: &'s TypeSchema,
+    before: &Value,
+    desired: &Value,
+) -> Vec<&'s PropertyPath> {
     let is_set = |path: &PropertyPath| path.first(desired).is_some();
     let is_kept = |path: &&PropertyPath| {
         let is_part = path.segments().len() > 1;
@@ -179,9 +189,7 @@ pub fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<
                     || path.segments().iter().any(|segment| segment == "*")))
             && reset(&schema.type_name, path.top(), desired).is_none()
     };
-    let removed = changed(before, desired).into_iter().filter(|name| desired.get(name).is_none());
-    let never_reset = removed.filter(|name| reset(&schema.type_name, name, desired) == Some(Reset::Never));
-    schema.write_only.iter().filter(is_kept).map(ToString::to_string).chain(never_reset).collect()
+    schema.write_only.iter().filter(is_kept).collect()
 }
 
 /// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
@@ -211,46 +219,51 @@ fn send_whole_definition(type_name: &str, wanted: &Map<String, Value>, operation
     });
 }
 
-/// Creates the patch for an update that AWS has refused because of the model to which it applied the [`patch`]. AWS adds
-/// values of its own to that model, which may be invalid, and leaves out others that it requires (requirements P21 and P24).
-///
-/// All properties are sent whole, so that they replace what AWS has added. Only create-only values stay, because a patch
-/// without them would change them. `live` is the model that AWS has, and `patch` the one that was refused.
-pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch: &[Value]) -> Vec<Value> {
-    let wanted = desired.as_object().into_iter().flatten();
-    let sent = wanted.filter_map(|(key, value)| {
-        let whole = PropertyPath::new([key.as_str()]);
-        let is_changed = patch.iter().any(|operation| patched(operation).as_ref() == Some(key));
-        if schema.create_only.iter().any(|fixed| fixed.covers(&whole))
-            || !is_changed && does_harm_again(schema, key)
-        {
-            return None;
-        }
-        let mut property = json!({ key.as_str(): updatable(schema, key, value) });
-        for fixed in schema.create_only.iter().filter(|fixed| fixed.top() == key) {
+/// Whether a patch can only be [completed](complete_patch) with the model that AWS has.
+pub fn depends_on_model(schema: &TypeSchema, patch: &[Value]) -> bool {
+    let names: Vec<String> = patch.iter().filter_map(patched).collect();
+    let is_patched = |path: &PropertyPath| names.iter().any(|name| name == path.top());
+    let is_required = |path: &PropertyPath| schema.required.iter().any(|name| name == path.top());
+
+    patch.iter().any(|operation| operation["op"] == "remove")
+        || schema.create_only.iter().any(is_patched)
+        || schema.write_only.iter().any(|path| is_required(path) && !is_patched(path))
+}
+
+/// Makes a patch applicable to the `live` model (requirements P21 and P24).
+pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
+    // Somebody may have removed a property by hand, or a failed update has never set it.
+    patch.retain(|operation| {
+        operation["op"] != "remove" || patched(operation).is_some_and(|name| live.get(&name).is_some())
+    });
+    if patch.is_empty() {
+        return;
+    }
+
+    // A value without the create-only parts that AWS has added would change them.
+    for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
+        let name = patched(operation).unwrap_or_default();
+        let mut property = json!({ &name: operation["value"].take() });
+        for fixed in schema.create_only.iter().filter(|fixed| fixed.top() == name) {
             keep(fixed, live, &mut property);
         }
-        Some(json!({ "op": "add", "path": pointer(key), "value": property[key.as_str()].take() }))
-    });
-    // Somebody may have removed a property by hand.
-    let is_there = |operation: &&Value| patched(operation).is_some_and(|name| live.get(&name).is_some());
-    let removed = patch.iter().filter(|operation| operation["op"] == "remove").filter(is_there);
-    // AWS refuses some empty values that it has added itself.
-    let is_named = |name: &str| {
-        desired.get(name).is_some()
-            || patch.iter().any(|operation| patched(operation).as_deref() == Some(name))
-    };
-    let is_fixed = |name: &str| {
-        let whole = PropertyPath::new([name]);
-        schema.create_only.iter().chain(&schema.read_only).any(|fixed| fixed.touches(&whole))
-    };
-    let live = live.as_object().into_iter().flatten();
-    let empty = live.filter(|(name, value)| is_nothing(value) && !is_named(name) && !is_fixed(name));
-    let emptied = empty.map(|(name, _)| json!({ "op": "remove", "path": pointer(name) }));
-    let is_off = |operation: &&Value| {
-        operation["op"] == "add" && patched(operation).is_some_and(|name| desired.get(&name).is_none())
-    };
-    sent.chain(removed.cloned()).chain(emptied).chain(patch.iter().filter(is_off).cloned()).collect()
+        operation["value"] = property[&name].take();
+    }
+
+    for name in &schema.required {
+        let whole = PropertyPath::new([name.as_str()]);
+        let is_missing =
+            live.get(name).is_none() && patch.iter().filter_map(patched).all(|sent| sent != *name);
+        let is_harmless =
+            !schema.create_only.iter().any(|fixed| fixed.covers(&whole)) && !does_harm_again(schema, name);
+        if is_missing
+            && is_harmless
+            && let Some(value) = desired.get(name)
+        {
+            patch
+                .push(json!({ "op": "add", "path": pointer(name), "value": updatable(schema, name, value) }));
+        }
+    }
 }
 
 /// The lists of a type to which other resources add items, such as the policies of a role. Cloud Control sets them as a whole.
@@ -401,7 +414,7 @@ mod tests {
         ];
         // A snapshot that is sent again would replace the database.
         assert_eq!(patch(&database, &before, &desired), update);
-        assert_eq!(complete_patch(&database, &json!({}), &desired, &update), update);
+        assert_eq!(completed(&database, &json!({}), &desired, update.to_vec()), update);
         assert_eq!(patch(&database, &before, &before), [] as [Value; 0]);
         let gone = json!({"DBSnapshotIdentifier": "old"});
         assert_eq!(
@@ -620,54 +633,36 @@ mod tests {
         );
     }
 
+    fn completed(schema: &TypeSchema, live: &Value, desired: &Value, mut patch: Vec<Value>) -> Vec<Value> {
+        complete_patch(schema, live, desired, &mut patch);
+        patch
+    }
+
     #[test]
-    fn p21_p24_a_complete_patch_replaces_what_aws_has_added() {
-        let schema = |line: &str| TypeSchema::parse_line(line).unwrap();
-        let config =
-            schema("AWS::Lambda::EventInvokeConfig can=crud id=FunctionName create-only=FunctionName");
-        let desired = json!({"FunctionName": "f", "DestinationConfig": {"OnFailure": {"Destination": "q"}}, "MaximumRetryAttempts": 1});
-        let live = json!({"FunctionName": "f", "DestinationConfig": {"OnFailure": {"Destination": "q"}, "OnSuccess": {}}, "Old": 1});
-        let patch = [
-            json!({"op": "add", "path": "/MaximumRetryAttempts", "value": 1}),
-            json!({"op": "remove", "path": "/Old"}),
-            json!({"op": "remove", "path": "/RemovedByHand"}),
-        ];
-        let whole = [
-            json!({"op": "add", "path": "/DestinationConfig", "value": {"OnFailure": {"Destination": "q"}}}),
-            json!({"op": "add", "path": "/MaximumRetryAttempts", "value": 1}),
-            json!({"op": "remove", "path": "/Old"}),
-        ];
-        assert_eq!(complete_patch(&config, &live, &desired, &patch), whole);
+    fn p21_a_patch_keeps_fixed_values_and_removes_only_what_is_there() {
+        let check = lookup("AWS::Route53::HealthCheck").unwrap();
+        let before = json!({"HealthCheckConfig": {"ResourcePath": "/a"}, "HealthCheckTags": [1]});
+        let desired = json!({"HealthCheckConfig": {"ResourcePath": "/b"}});
+        let live = json!({"HealthCheckConfig": {"ResourcePath": "/a", "MeasureLatency": false}});
+        let update = patch(&check, &before, &desired);
+        assert!(depends_on_model(&check, &update));
 
-        // AWS adds empty values that it does not accept.
-        let acl = schema("AWS::WAFv2::WebACL can=crud id=Arn create-only=Name read-only=Arn,LabelNamespace");
-        let live = json!({"Name": "n", "Description": "", "CustomResponseBodies": {}, "LabelNamespace": "", "Capacity": 0});
-        let rules = json!({"op": "add", "path": "/Rules", "value": []});
+        let value = json!({"ResourcePath": "/b", "MeasureLatency": false});
         assert_eq!(
-            complete_patch(&acl, &live, &json!({"Name": "n", "Rules": []}), std::slice::from_ref(&rules)),
-            [
-                rules,
-                json!({"op": "remove", "path": "/Description"}),
-                json!({"op": "remove", "path": "/CustomResponseBodies"}),
-            ]
-        );
-
-        // A create-only value that AWS has added stays.
-        let check = schema(
-            "AWS::Route53::HealthCheck can=crud id=HealthCheckId create-only=HealthCheckConfig/MeasureLatency,HealthCheckConfig/Type",
-        );
-        let desired = json!({"HealthCheckConfig": {"Type": "HTTPS", "ResourcePath": "/b"}});
-        let live =
-            json!({"HealthCheckConfig": {"Type": "HTTPS", "ResourcePath": "/a", "MeasureLatency": false}});
-        let value = json!({"Type": "HTTPS", "ResourcePath": "/b", "MeasureLatency": false});
-        assert_eq!(
-            complete_patch(&check, &live, &desired, &[]),
+            completed(&check, &live, &desired, update),
             [json!({"op": "add", "path": "/HealthCheckConfig", "value": value})]
         );
+    }
 
+    #[test]
+    fn p24_code_is_sent_again_only_if_the_model_lacks_it() {
         let function = lookup("AWS::Lambda::Function").unwrap();
         let desired = json!({"Code": {"S3Bucket": "b", "S3Key": "k"}, "MemorySize": 256});
-        assert_eq!(complete_patch(&function, &json!({}), &desired, &[]).len(), 2);
+        let update = vec![json!({"op": "add", "path": "/MemorySize", "value": 256})];
+        assert!(depends_on_model(&function, &update));
+
+        assert_eq!(completed(&function, &json!({"Code": {}}), &desired, update.clone()), update);
+        assert_eq!(completed(&function, &json!({}), &desired, update).len(), 2);
     }
 
     #[test]

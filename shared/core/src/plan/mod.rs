@@ -42,6 +42,7 @@ pub mod snapshots;
 mod tags;
 #[cfg(test)]
 mod tests;
+pub mod update_route;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,11 +51,11 @@ pub use adopt::{adopt, adopt_existing, check_adoption, check_id_of_policy, no_id
 pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
 pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{
-    changes_shared_list, comparable, complete_patch, keep_items_of_others, kept_by_aws, patch, shared_lists,
-    take_spelling, updatable,
+    changes_shared_list, comparable, complete_patch, depends_on_model, keep_items_of_others, kept_by_aws,
+    patch, shared_lists, take_spelling, updatable,
 };
 pub use early::{can_use_early, early_needs, is_usable_early, stabilize_later};
-pub use echoes::{drop_refused_echoes, drop_suspect_echoes, has_refused_echoes};
+pub use echoes::{drop_refused_echoes, has_refused_echoes};
 use indexmap::IndexMap;
 pub use nested::new_stack_id;
 pub use order::{dependencies_first, typical_seconds, weights};

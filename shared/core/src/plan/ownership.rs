@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::identity::PhysicalResource;
 use crate::name::StackName;
 use crate::plan;
+use crate::provider::single_resource_stack::is_name;
 use crate::provider::{Subject, choose};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
@@ -109,7 +110,8 @@ pub fn by_marks(
     let is_unsure = remnant.is_some() || state.is_doubtful();
     let owner = tag("cdkd:stack")
         .filter(|owner| is_unsure || *owner != stack.as_str())
-        .or(tag("aws:cloudformation:stack-name"))?;
+        // A temporary stack leaves its tags, and its update may have dropped those of cdkd.
+        .or(tag("aws:cloudformation:stack-name").filter(|owner| is_unsure || !is_name(owner)))?;
     Some(Ownership::Foreign(format!("its tags say that another create has made it, in the stack {owner}")))
 }
 

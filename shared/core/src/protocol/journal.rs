@@ -348,7 +348,7 @@ pub(crate) mod tests {
             unused_name: None,
             latest: None,
             denies_replacement: false,
-            is_second_try: false,
+            has_fallback: false,
             client_token: "t".into(),
             at: 1000,
         }

@@ -17,4 +17,5 @@ pub mod rollback;
 pub mod stabilization;
 
 pub mod stack_status;
+pub mod stack_update;
 pub mod step;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::temporary_stack::ROLLBACK_FAILED;
 use crate::schema;
 use crate::state::ProvisionedBy;
 
@@ -14,6 +15,8 @@ pub enum ProviderKind {
     CloudControl,
     /// CloudFormation, in a stack that has no other resource.
     SingleResourceStack,
+    /// CloudFormation, in a stack that exists only for one update. No plan names it.
+    TemporaryStack,
     /// The Lambda function or SNS topic that a custom resource names.
     Custom,
     /// cdkd divides the resource into parts, and chooses a provider for each call about a part.
@@ -24,7 +27,8 @@ pub enum ProviderKind {
 
 impl ProviderKind {
     /// The providers that are chosen for calls.
-    pub const ALL: [Self; 4] = [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::Custom];
+    pub const ALL: [Self; 5] =
+        [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::TemporaryStack, Self::Custom];
 
     /// Whether the provider stands between cdkd and the resource. It then names the resource, returns its attributes, may replace it
     /// in an update, and returns only identifiers of what it has created for this stack.
@@ -94,7 +98,17 @@ impl ProviderKind {
 
     /// Whether each poll returns the request token and the time of the next one, so that a call can have several stages.
     pub const fn directs_polls(self) -> bool {
-        matches!(self, Self::Service)
+        matches!(self, Self::Service | Self::TemporaryStack)
+    }
+
+    /// Whether a request token has to be stored before the call goes on, because a repeated request would not find the first one.
+    pub const fn needs_stored_tokens(self) -> bool {
+        matches!(self, Self::Custom | Self::TemporaryStack)
+    }
+
+    /// Whether the resource is as before after a call has failed with this code.
+    pub fn has_undone(self, code: &str) -> bool {
+        self == Self::TemporaryStack && code != ROLLBACK_FAILED
     }
 
     /// Whether the identifier of a call names a CloudFormation stack, which rolls a failed update back by itself.

@@ -13,6 +13,7 @@ mod request;
 mod response;
 mod secret_flow;
 pub mod single_resource_stack;
+pub mod temporary_stack;
 
 pub use capabilities::ProviderKind;
 pub use choice::{ProviderCall, Routing, Subject, choose, schema_of, unknown_type};

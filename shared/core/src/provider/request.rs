@@ -53,9 +53,9 @@ pub struct Intent {
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denies_replacement: bool,
-    /// Whether an update has the second patch, after AWS has refused the first. There is no third.
+    /// Whether a [temporary stack](super::temporary_stack) gets the update if Cloud Control refuses it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_second_try: bool,
+    pub has_fallback: bool,
     /// The idempotency token of the call.
     pub client_token: String,
     /// When the call was intended, in milliseconds since 1970. A create or update is sent again only within

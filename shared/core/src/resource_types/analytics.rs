@@ -38,12 +38,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::Glue::Integration", reference: Some("IntegrationArn"), ..ORDINARY },
-    TypeFacts {
-        name: "AWS::Glue::Job",
-        drop_refused_echoes: Some(echoes::of_job),
-        naming: Naming::AnyCase("Name", 255),
-        ..ORDINARY
-    },
+    TypeFacts { name: "AWS::Glue::Job", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
     TypeFacts {
         name: "AWS::Glue::Table",
         // The template has the name a second time, in `DatabaseInput` or `TableInput`.
@@ -94,7 +89,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::SageMaker::Model", naming: Naming::AnyCase("ModelName", 63), ..ORDINARY },
-    TypeFacts { name: "AWS::Bedrock::Flow", drop_refused_echoes: Some(echoes::of_flow), ..ORDINARY },
 ];
 
 fn table_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {

@@ -1,6 +1,6 @@
 //! What is special about the types of the services that run and scale instances and jobs.
 
-use super::{Naming, ORDINARY, ToolId, TypeFacts, echoes};
+use super::{Naming, ORDINARY, ToolId, TypeFacts};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -72,11 +72,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::OpsWorks::Instance",
         conditional_attributes: &[("PublicDnsName", None), ("PublicIp", None)],
-        ..ORDINARY
-    },
-    TypeFacts {
-        name: "AWS::ImageBuilder::InfrastructureConfiguration",
-        drop_refused_echoes: Some(echoes::of_infrastructure_configuration),
         ..ORDINARY
     },
 ];

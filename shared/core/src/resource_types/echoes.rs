@@ -1,9 +1,10 @@
-//! Takes the values out of a model that a service returns with a read and refuses in an update.
+//! Takes the values out of a model that a service returns with a read and refuses in an update. This keeps common types
+//! quick. All others take a [temporary stack](crate::provider::temporary_stack).
 //!
 //! Each function gets the model that Cloud Control would send, and the properties of the template. Sources: `src/revert` of
 //! go-to-k/cdk-real-drift and `src/provisioning/cc-read-back-*.ts` of go-to-k/cdkd, which have met these refusals in real accounts.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::json::is_switched_off;
 
@@ -14,30 +15,11 @@ fn remove(model: &mut Value, desired: &Value, names: &[&str]) {
     }
 }
 
-/// Does the same as [`remove`] for those that are empty.
-fn remove_empty(model: &mut Value, desired: &Value, names: &[&str]) {
-    let is_empty = |value: &Value| *value == "" || value.as_object().is_some_and(Map::is_empty);
-    let empty: Vec<&str> = names.iter().copied().filter(|name| is_empty(&model[name])).collect();
-    remove(model, desired, &empty);
-}
-
 /// A stage that deploys by itself accepts no deployment.
 pub(super) fn of_stage(model: &mut Value, desired: &Value) {
     if model["AutoDeploy"] == true {
         remove(model, desired, &["DeploymentId"]);
     }
-}
-
-/// Glue returns the capacity of a job in three forms, and accepts one.
-pub(super) fn of_job(model: &mut Value, desired: &Value) {
-    let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
-    if sets_capacity {
-        remove(model, desired, &["NumberOfWorkers", "WorkerType"]);
-    }
-    if sets_capacity || model.get("WorkerType").is_some() {
-        remove(model, desired, &["MaxCapacity"]);
-    }
-    remove(model, desired, &["AllocatedCapacity"]);
 }
 
 /// A domain returns an option that newer versions of its engine do not know, and features that most instances do not have.
@@ -54,19 +36,6 @@ pub(super) fn of_domain(model: &mut Value, desired: &Value) {
 pub(super) fn of_listener_rule(model: &mut Value, desired: &Value) {
     if let Some(conditions) = desired.get("Conditions") {
         model["Conditions"] = conditions.clone();
-    }
-}
-
-/// A detector returns its features also as data sources, and one of them also under its former name.
-pub(super) fn of_detector(model: &mut Value, desired: &Value) {
-    let other_form = if desired.get("DataSources").is_some() { "Features" } else { "DataSources" };
-    remove(model, desired, &[other_form]);
-    if let Some(features) = desired.get("Features") {
-        model["Features"] = features.clone();
-    } else if let Some(features) = model.get_mut("Features").and_then(Value::as_array_mut)
-        && features.iter().any(|feature| feature["Name"] == "RUNTIME_MONITORING")
-    {
-        features.retain(|feature| feature["Name"] != "EKS_RUNTIME_MONITORING");
     }
 }
 
@@ -94,26 +63,10 @@ pub(super) fn of_volume(model: &mut Value, desired: &Value) {
     remove(model, desired, refused);
 }
 
-/// A task of `DataSync` returns an empty name and an empty schedule, and accepts neither.
-pub(super) fn of_transfer_task(model: &mut Value, desired: &Value) {
-    remove_empty(model, desired, &["Name", "Schedule"]);
-}
-
-/// A configuration of Image Builder returns an empty map of tags, and accepts none.
-pub(super) fn of_infrastructure_configuration(model: &mut Value, desired: &Value) {
-    remove_empty(model, desired, &["ResourceTags"]);
-}
-
-/// An alias of a state machine returns its routes, and accepts either these or a deployment.
-pub(super) fn of_state_machine_alias(model: &mut Value, desired: &Value) {
-    if model.get("DeploymentPreference").is_some() {
-        remove(model, desired, &["RoutingConfiguration"]);
-    }
-}
-
-/// A flow returns its definition as an object, and accepts one form of it.
-pub(super) fn of_flow(model: &mut Value, desired: &Value) {
-    if ["DefinitionString", "DefinitionS3Location"].iter().any(|name| model.get(name).is_some()) {
-        remove(model, desired, &["Definition"]);
+/// A database on gp3 returns its speed, and accepts none below a size that depends on its engine (pulumi-aws-native issue 968).
+pub(super) fn of_database(model: &mut Value, desired: &Value) {
+    let has_base_speed = model["Iops"] == 3000 && model["StorageThroughput"] == 125;
+    if has_base_speed {
+        remove(model, desired, &["Iops", "StorageThroughput"]);
     }
 }

@@ -1,7 +1,7 @@
 //! What is special about the types of the services for messages, events and workflows.
 
 use super::{
-    Embedded, Expansion, Naming, ORDINARY, Properties, Spelling, ToleratedRefusal, ToolId, TypeFacts, echoes,
+    Embedded, Expansion, Naming, ORDINARY, Properties, Spelling, ToleratedRefusal, ToolId, TypeFacts,
 };
 use crate::name::{Account, Region};
 use crate::resource_types::Suffix;
@@ -115,11 +115,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
         // machine can have only one form (AWS CloudFormation Template Reference,
         // `AWS::StepFunctions::StateMachine`).
         definition: Some(("Definition", "DefinitionString")),
-        ..ORDINARY
-    },
-    TypeFacts {
-        name: "AWS::StepFunctions::StateMachineAlias",
-        drop_refused_echoes: Some(echoes::of_state_machine_alias),
         ..ORDINARY
     },
 ];

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts};
+use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
 use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
@@ -73,6 +73,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name: "AWS::RDS::DBInstance",
         naming: Naming::LowerCase("DBInstanceIdentifier", 63),
         typical_seconds: 339,
+        drop_refused_echoes: Some(echoes::of_database),
         // Only a stand-alone instance does.
         leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
         // RDS takes no last snapshot of such an instance, and neither does CloudFormation.

@@ -1,6 +1,6 @@
 //! What is special about the types of the services for keys, secrets, directories and protection.
 
-use super::{Naming, ORDINARY, ToolId, TypeFacts, echoes};
+use super::{Naming, ORDINARY, ToolId, TypeFacts};
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -12,11 +12,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::DirectoryService::SimpleAD",
         attribute_aliases: &[("Id", "DirectoryId")],
-        ..ORDINARY
-    },
-    TypeFacts {
-        name: "AWS::GuardDuty::Detector",
-        drop_refused_echoes: Some(echoes::of_detector),
         ..ORDINARY
     },
     TypeFacts { name: "AWS::GuardDuty::Filter", reference: Some("Name"), ..ORDINARY },

@@ -1,6 +1,6 @@
 //! What is special about the types of S3, of file systems and of backups.
 
-use super::{DeleteAction, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts, echoes};
+use super::{DeleteAction, Naming, ORDINARY, Properties, ServiceDelete, ToolId, TypeFacts};
 use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
@@ -52,11 +52,6 @@ pub(super) const TYPES: &[TypeFacts] = &[
         reference: Some("TableName"),
         // The command line tool has identifiers of parents.
         tool_id: Some(ToolId::Unrelated),
-        ..ORDINARY
-    },
-    TypeFacts {
-        name: "AWS::DataSync::Task",
-        drop_refused_echoes: Some(echoes::of_transfer_task),
         ..ORDINARY
     },
 ];

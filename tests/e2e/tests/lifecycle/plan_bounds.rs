@@ -58,22 +58,18 @@ fn the_authentication_mode_of_a_cluster_changes_in_place() {
 }
 
 #[test]
-fn an_update_whose_second_patch_fails_replaces_nothing() {
+fn an_update_that_does_not_stabilize_replaces_nothing() {
     const CHECK: &str = "AWS::Route53::HealthCheck";
     let world = world();
     let app = |path: &str| {
         let config =
             json!({ "Type": "HTTP", "FullyQualifiedDomainName": "example.com", "ResourcePath": path });
-        Stack::with(
-            "SecondPatch",
-            &json!({ "Check": resource(CHECK, &json!({ "HealthCheckConfig": config })) }),
-        )
+        Stack::with("Unstable", &json!({ "Check": resource(CHECK, &json!({ "HealthCheckConfig": config })) }))
     };
     world.deploy(app("/one"));
-    // A fault that comes afterwards spares the patch that is refused because of the value that AWS has added.
     world.fault(&json!({
         "type": CHECK, "operation": "UPDATE", "match": "/two", "mode": "event", "after": true, "times": null,
-        "error": { "HandlerErrorCode": "GeneralServiceException", "StatusMessage": "not today" },
+        "error": { "HandlerErrorCode": "NotStabilized", "StatusMessage": "not today" },
     }));
     let mark = world.mark();
     let run = world.try_deploy(app("/two"));

@@ -13,6 +13,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::Change;
+use super::api::stacks::left_temporary_stack;
 use super::app::{App, STACKS};
 use super::check::{self, Played, offers};
 use super::cloud::Cloud;
@@ -22,7 +23,7 @@ use crate::app::StackName;
 use crate::aws::faults::{Fault, Faults};
 use crate::aws::lambda::Tuning;
 use crate::aws::{ACCOUNT, Account, REGION, RUNS_BUCKET, STATE_BUCKET, UPLOADS_BUCKET, parsed};
-use crate::check::Violation;
+use crate::check::{Invariant, Violation};
 use crate::history::{Action, History};
 use crate::run::{Intent, Run};
 
@@ -116,6 +117,12 @@ impl Player<'_> {
         let was_torn = self.torn.contains(&stack);
         let played = self.run(change, template, faults, imported).await;
         check::check(&mut self.account.things.cloud.borrow_mut(), &played, was_torn)?;
+        if ["deployed", "destroyed", "rolledBack"].contains(&played.outcome.as_str())
+            && let Some(name) = left_temporary_stack(self.account, stack)
+        {
+            return Err(Violation::new(Invariant::Ownership, "a temporary stack is left", &name));
+        }
+
         let hint = played.error.as_ref().and_then(|error| error["hint"].as_str());
         hint.unwrap_or_default().clone_into(&mut self.hint);
         if !played.imported.is_empty() {

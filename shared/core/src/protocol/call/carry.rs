@@ -339,7 +339,8 @@ impl Carry {
     /// Takes the outcome of a request that has ended.
     fn finished(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
-            return self.fail(progress.identifier.as_deref(), code, message, true);
+            let is_undone = self.intent.provider.is_some_and(|provider| provider.has_undone(code));
+            return self.fail(progress.identifier.as_deref(), code, message, !is_undone);
         }
         let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {

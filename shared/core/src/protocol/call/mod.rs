@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::RecordKey;
 use crate::plan;
+use crate::plan::update_route::is_refusal_of_model;
 use crate::provider::{Intent, Open, ProviderKind, mark};
 use crate::schedule::backoff;
 use crate::schema;
@@ -85,8 +86,8 @@ pub struct Request {
     pub latest: Option<String>,
     /// See [`Intent::denies_replacement`].
     pub denies_replacement: bool,
-    /// See [`Intent::is_second_try`].
-    pub is_second_try: bool,
+    /// See [`Intent::has_fallback`].
+    pub has_fallback: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
     pub has_new_permissions: bool,
     /// Whether the resource uses another one that this run has created (requirement P29).
@@ -114,7 +115,7 @@ impl Request {
             unused_name: None,
             latest: None,
             denies_replacement: false,
-            is_second_try: false,
+            has_fallback: false,
             has_new_permissions: false,
             has_new_dependencies: false,
             wait: Wait::Settled,
@@ -220,7 +221,7 @@ impl Call {
             unused_name: request.unused_name.clone(),
             latest: request.latest.clone(),
             denies_replacement: request.denies_replacement,
-            is_second_try: request.is_second_try,
+            has_fallback: request.has_fallback,
             client_token: token,
             at: now,
         }
@@ -345,13 +346,12 @@ fn is_final(error: &Error, intent: &Intent, lasts: i64, is_in_time: bool, acting
         has_new_dependencies: is_fresh,
         acting_role,
     };
-    // A step knows another way if such an update is refused. It tries that only in the invocation in which it
-    // has sent the update, so one that is slow to fail would be repeated forever.
-    let has_other_way = operation == Operation::Update
-        && !intent.is_second_try
-        && ["InvalidRequest", "NotFound", "NotUpdatable", "ValidationException"].contains(&code);
+    if intent.has_fallback && is_refusal_of_model(code, error.message()) {
+        return false;
+    }
+
     match again(code, error.message(), call) {
-        Again::No => !(has_other_way && (is_fresh || code == "NotUpdatable" && lasts < THROTTLED)),
+        Again::No => true,
         Again::InUse => !is_in_time,
         Again::Throttled => lasts >= THROTTLED,
         Again::Inactive => lasts >= REACTIVATION,

@@ -529,8 +529,7 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         (Operation::Create, "ServiceInternalError", "", minutes(6), true),
         (Operation::Create, "InvalidRequest", "the role cannot be assumed", minutes(1), false),
         (Operation::Create, "Throttling", "", minutes(6), false),
-        (Operation::Update, "NotUpdatable", "", minutes(6), false),
-        (Operation::Update, "InvalidRequest", "", minutes(1), false),
+        (Operation::Update, "NotUpdatable", "", minutes(6), true),
         (Operation::Update, "InvalidRequest", "", minutes(6), true),
         (Operation::Delete, "InvalidRequest", "it has a dependent object", minutes(12), false),
     ];
@@ -540,8 +539,9 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         assert_eq!(found, expected, "{operation:?} {code} after {lasts}");
     }
 
-    let second_try = Intent { is_second_try: true, ..intent("1", Operation::Update) };
-    assert!(super::is_final(&failure("NotUpdatable", ""), &second_try, minutes(1), true, "cdkd-exec"));
+    let patch = Intent { has_fallback: true, ..intent("1", Operation::Update) };
+    assert!(!super::is_final(&failure("InvalidRequest", ""), &patch, minutes(20), true, "cdkd-exec"));
+    assert!(super::is_final(&failure("NotStabilized", ""), &patch, minutes(20), true, "cdkd-exec"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{RunPlan, StackPlan};
 use crate::input::triggers::RollbackTriggers;
-use crate::plan::{Operation, Step, is_deleted_first, kept_by_aws};
+use crate::plan::{Operation, Step, is_deleted_first, update_route};
 use crate::resource_types::facts;
 use crate::schema;
 
@@ -17,7 +17,9 @@ fn deletes_early(step: &Step) -> bool {
 fn irremovable(step: &Step) -> Vec<String> {
     let before = if step.operation == Operation::Update { step.before.as_ref() } else { None };
     let found = before.zip(schema::lookup(&step.type_name));
-    found.map(|(before, schema)| kept_by_aws(&schema, &step.desired, before.properties())).unwrap_or_default()
+    found
+        .map(|(before, schema)| update_route::irremovable(&schema, &step.desired, before.properties()))
+        .unwrap_or_default()
 }
 
 impl RunPlan<'_> {

@@ -337,7 +337,7 @@ mod tests {
                 unused_name: None,
                 latest: None,
                 denies_replacement: false,
-                is_second_try: false,
+                has_fallback: false,
             },
             request_token: None,
             identifier: None,

@@ -7,7 +7,7 @@ use crate::aws::cloud::{Actor, Operation, text};
 use crate::aws::cloud_control::{Call, Ended, ResourceHandlers};
 use crate::aws::faults::{Failing, FaultTiming};
 use crate::lifecycle::cloud::{Cloud, Key, key, schema_of};
-use crate::lifecycle::types::{INVALID, ROLE, ROLE_POLICY};
+use crate::lifecycle::types::{CHECK, FILTER, INVALID, ROLE, ROLE_POLICY};
 
 impl ResourceHandlers for Cloud {
     fn read(&self, type_name: &str, identifier: &str) -> Option<Value> {
@@ -67,6 +67,11 @@ fn carry_out(
 /// Applies a patch to the model of a thing, as Cloud Control does.
 fn patch(cloud: &mut Cloud, own: &Key, patch: &Value, is_partial: bool) -> Result<(), &'static str> {
     let model = cloud.model(own).ok_or("NotFound")?;
+    // These stand for the types that only CloudFormation can update.
+    if [CHECK, FILTER].contains(&own.0.as_str()) {
+        return Err("InvalidRequest");
+    }
+
     let schema = schema_of(&own.0);
     let operations = patch.as_array().ok_or("ValidationException")?;
     if operations.iter().any(|operation| {

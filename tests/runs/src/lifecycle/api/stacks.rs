@@ -1,18 +1,20 @@
-//! The single-resource stacks of CloudFormation. An operation that fails is undone.
+//! The single-resource stacks and the temporary stacks of CloudFormation. An operation that fails is undone.
 //!
 //! Source: AWS CloudFormation API Reference.
 
 use cdkd_core::provider::single_resource_stack::REFERENCE;
+use cdkd_core::schema;
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
+use crate::app::StackName;
 use crate::aws::cloud::{Actor, text};
 use crate::aws::faults::failure;
 use crate::aws::http::Form;
 use crate::aws::services::unknown;
 use crate::aws::{ACCOUNT, Account, REGION};
-use crate::lifecycle::cloud::{Cloud, key};
-use crate::lifecycle::types::IN_STACK;
+use crate::lifecycle::cloud::{Cloud, Key, key, schema_of, set_tags, tags};
+use crate::lifecycle::types::{IN_STACK, INVALID};
 use crate::runtime;
 
 /// How long an operation takes, in milliseconds.
@@ -67,13 +69,23 @@ impl Stack {
         let template = template_of(form);
         let old = resource_of(&self.template);
         let new = resource_of(&template);
-        let own = key(IN_STACK, &self.resource);
+        let own = key(text(old, "Type"), &self.resource);
         let properties = new["Properties"].clone();
         let reason = error.map(|code| format!("The handler has failed (HandlerErrorCode: {code})"));
         let status = match (form["Action"].as_str(), reason) {
             ("CreateStack", Some(reason)) => {
                 self.template = template;
                 return ("DELETE_COMPLETE", reason);
+            }
+            ("ExecuteChangeSet", None) if cloud.objects.contains_key(&own) => {
+                return ("IMPORT_COMPLETE", String::new());
+            }
+            ("ExecuteChangeSet", reason) => return ("IMPORT_ROLLBACK_COMPLETE", reason.unwrap_or_default()),
+            ("UpdateStack", None) if own.0 != IN_STACK => {
+                if let Err(reason) = update_imported(cloud, &own, &old["Properties"], &properties, form) {
+                    return ("UPDATE_ROLLBACK_COMPLETE", reason.to_owned());
+                }
+                "UPDATE_COMPLETE"
             }
             ("UpdateStack", Some(reason)) => return ("UPDATE_ROLLBACK_COMPLETE", reason),
             (_, Some(reason)) => return ("DELETE_FAILED", reason),
@@ -107,8 +119,58 @@ impl Stack {
     }
 }
 
+/// Changes only what differs between two templates, as a handler may do.
+fn update_imported(
+    cloud: &mut Cloud,
+    own: &Key,
+    old: &Value,
+    new: &Value,
+    form: &Form,
+) -> Result<(), &'static str> {
+    if new.to_string().contains(INVALID) {
+        return Err("The handler has failed (HandlerErrorCode: InvalidRequest)");
+    }
+    if schema_of(&own.0).may_replace(old, new) {
+        assert!(form.contains_key("StackPolicyDuringUpdateBody"), "CloudFormation would replace {own:?}");
+        return Err("Action denied by stack policy");
+    }
+
+    let changed = cloud.change(own, |known| {
+        for name in schema::changed(old, new) {
+            if name == "Tags" {
+                let mut all = tags(known);
+                all.retain(|key, _| !tags(old).contains_key(key));
+                all.extend(tags(new));
+                set_tags(&own.0, known, all);
+            } else {
+                known[&name] = new[&name].clone();
+            }
+        }
+    });
+    changed.ok_or("The handler has failed (HandlerErrorCode: NotFound)")
+}
+
+/// Returns the identifier of the resource that a change set imports.
+fn imported_identifier(form: &Form) -> String {
+    let part = |number: u32| {
+        form.get(&format!("ResourcesToImport.member.1.ResourceIdentifier.entry.{number}.value"))
+    };
+    (1..=u32::MAX).map_while(part).map(String::as_str).collect::<Vec<_>>().join("|")
+}
+
 fn template_of(form: &Form) -> Value {
     form.get("TemplateBody").and_then(|body| body.parse().ok()).unwrap_or_default()
+}
+
+/// Returns a temporary stack of a stack that still has its resource.
+pub fn left_temporary_stack(account: &Account, owner: StackName) -> Option<String> {
+    let stacks = account.things.stacks.borrow();
+    let is_left = |stack: &&Stack| {
+        stack.name.starts_with(&format!("cdkd-resource-{owner}-"))
+            && resource_of(&stack.template)["Type"] != IN_STACK
+            && !["DELETE_COMPLETE", "REVIEW_IN_PROGRESS"].contains(&stack.status)
+    };
+    stacks.iter().find(is_left).map(|stack| stack.name.clone())
 }
 
 pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Failure> {
@@ -120,7 +182,7 @@ pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Fa
     if let Some(stack) = stacks.iter().find(|stack| is_repeated(stack)) {
         return Ok(json!({ "StackId": stack.id }));
     }
-    if action == "CreateStack" {
+    if ["CreateStack", "CreateChangeSet"].contains(&action) {
         if stacks.iter().any(|stack| stack.is(given)) {
             return Err(failure(400, "AlreadyExistsException", &format!("Stack [{given}] already exists")));
         }
@@ -134,6 +196,16 @@ pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Fa
     match action {
         "DescribeStacks" => Ok(stack.description()),
         "GetTemplate" => Ok(json!({ "TemplateBody": stack.template.to_string() })),
+        "CreateChangeSet" => {
+            stack.template = template_of(form);
+            stack.resource = imported_identifier(form);
+            stack.status = "REVIEW_IN_PROGRESS";
+            Ok(json!({ "StackId": stack.id }))
+        }
+        "DescribeChangeSet" => Ok(json!({ "Status": "CREATE_COMPLETE", "ExecutionStatus": "AVAILABLE" })),
+        "ExecuteChangeSet" if stack.status != "REVIEW_IN_PROGRESS" => {
+            Err(failure(400, "InvalidChangeSetStatus", "The change set has been executed"))
+        }
         "DescribeStackEvents" => {
             let status = if stack.status == "DELETE_FAILED" { stack.status } else { "UPDATE_FAILED" };
             let event = json!({ "StackId": stack.id, "ResourceStatus": status, "ResourceStatusReason": stack.reason });
@@ -150,7 +222,7 @@ pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Fa
         "UpdateStack" if template_of(form) == stack.template => {
             Err(invalid("No updates are to be performed."))
         }
-        "CreateStack" | "UpdateStack" | "DeleteStack" => {
+        "CreateStack" | "ExecuteChangeSet" | "UpdateStack" | "DeleteStack" => {
             let error = account.faults.borrow_mut().failing.take().map(|failing| failing.code(false));
             let mut cloud = account.things.cloud.borrow_mut();
             cloud.admit(actor);

@@ -1,0 +1,78 @@
+//! Lets CloudFormation make the updates that Cloud Control cannot make.
+
+use cdkd_aws::providers::temporary_stacks::StackUpdate;
+use cdkd_aws::settings;
+use cdkd_core::lifecycle::Pending;
+use cdkd_core::protocol::stack_update::Stage;
+use cdkd_core::provider::temporary_stack::TemporaryStack;
+use cdkd_core::provider::{Address, Progress, Provider, ProviderResult, Sent, Status};
+use cdkd_core::{Code, Error, Result};
+use serde_json::Value;
+
+use crate::context::Context;
+
+/// The time between two polls, in milliseconds. An account may ask for stacks only some times a second.
+const NEXT_POLL: i64 = 1000;
+
+pub(crate) struct TemporaryStackProvider<'s>(pub &'s Context<'s>);
+
+fn progress(stage: &Stage, status: Status) -> Progress {
+    let retry_after = Some(settings::now() + NEXT_POLL);
+    Progress { request_token: stage.token(), status, identifier: None, model: None, retry_after }
+}
+
+impl TemporaryStackProvider<'_> {
+    fn update<'a>(&'a self, call: Sent<'a>) -> Result<StackUpdate<'a>> {
+        let stack = TemporaryStack::new(&self.0.session.key.stack, call.intent)?;
+        Ok(StackUpdate { stacks: self.0.stacks(), stack, client_token: &call.intent.client_token })
+    }
+}
+
+impl Provider for TemporaryStackProvider<'_> {
+    /// Changes nothing yet, so that a stack exists only while the journal has its stage.
+    fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        Box::pin(async move {
+            let access = self.update(call)?.check_access().await;
+            Ok(access.map(|()| progress(&Stage::Changing, Status::InProgress)))
+        })
+    }
+
+    fn follow<'a>(
+        &'a self,
+        call: Sent<'a>,
+        request_token: &'a str,
+    ) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        let Some(stage) = Stage::parse(request_token) else { return self.poll(request_token) };
+
+        Box::pin(async move {
+            let secrets = &self.0.secrets;
+            if let Some(state) = call.state {
+                // A failure may repeat a secret that the resource has.
+                secrets.recognize(state).await;
+            }
+
+            let response = self.update(call)?.advance(&stage).await;
+            let response = secrets.gated(response, |mut next| {
+                if let (Stage::Changing, Some(Stage::Failed { message, .. })) = (&stage, &mut next) {
+                    *message = secrets.redacted(message);
+                }
+                next
+            });
+
+            Ok(response.map(|next| match next {
+                Some(next) => progress(&next, Status::InProgress),
+                None => progress(&stage, stage.clone().outcome()),
+            }))
+        })
+    }
+
+    fn poll<'a>(&'a self, _request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        Box::pin(async {
+            Err(Error::new(Code::InternalError, "the stage of a temporary stack is not known"))
+        })
+    }
+
+    fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
+        Box::pin(self.0.read(address))
+    }
+}

@@ -1,0 +1,179 @@
+//! Gives an update to a [temporary stack](crate::provider::temporary_stack), before or after Cloud Control.
+
+use serde_json::Value;
+
+use super::engine::{Engine, put};
+use super::target::Target;
+use crate::error::{Error, Result};
+use crate::plan::update_route::{self, Route, deviating_properties, fits_template, is_refusal_of_model};
+use crate::protocol::call::{End, Request, failed_call};
+use crate::protocol::journal::Outcome;
+use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
+use crate::provider::{Intent, ProviderKind};
+use crate::schema;
+use crate::services::Operation;
+use crate::state::ResourceState;
+
+/// One update of a resource.
+pub(super) struct Update<'a> {
+    pub target: &'a Target<'a>,
+    pub state: &'a ResourceState,
+    /// The state on record once the update is done.
+    pub after: ResourceState,
+    pub patch: Vec<Value>,
+}
+
+/// What has become of an update that was meant for CloudFormation.
+enum Attempt {
+    Sent(End),
+    /// CloudFormation has not got the resource, for this reason.
+    Impossible(String),
+}
+
+impl Engine<'_> {
+    /// Sends an update on its route.
+    pub(super) async fn route_update(&self, update: &Update<'_>) -> Result<End> {
+        let Update { target, state, patch, .. } = update;
+        let id = target.logical_id;
+        let before = target.before(state);
+        let is_unchanged = schema::changed(&before, &target.desired).is_empty();
+        if is_unchanged || !self.updater(target, state, patch).can_import() {
+            return self.send_patch(update, false).await;
+        }
+
+        let route = Route::choose(&target.schema, &before, &target.desired);
+        if !route.begins_with_stack() {
+            return self.patch_first(update, route).await;
+        }
+        let reason = match Box::pin(self.update_in_stack(update)).await? {
+            Attempt::Sent(end) => return Ok(end),
+            Attempt::Impossible(reason) => reason,
+        };
+        if route == Route::Stack {
+            let message = format!("only CloudFormation can make this change, but {reason}");
+            return Err(failed_call(
+                self.key(),
+                Operation::Update,
+                id,
+                target.type_name(),
+                CANNOT_IMPORT,
+                &message,
+            ));
+        }
+
+        let kept = update_route::removed_by_stack(&target.schema, &before, &target.desired).join(", ");
+        self.log
+            .warn(id, format!("`{id}` keeps its {kept}: only CloudFormation can remove that, but {reason}"));
+        self.send_patch(update, false).await
+    }
+
+    async fn patch_first(&self, update: &Update<'_>, route: Route) -> Result<End> {
+        let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.logical_id);
+
+        // The patch may be that of an earlier invocation.
+        let refusal = match take_refusal() {
+            Some(refusal) => refusal,
+            None => match (self.send_patch(update, route == Route::PatchThenStack).await, take_refusal()) {
+                (Err(error), Some(refusal)) if error.code() == refusal.code() => error,
+                (end, _) => return end,
+            },
+        };
+
+        match Box::pin(self.update_in_stack(update)).await? {
+            Attempt::Sent(end) => Ok(end),
+            Attempt::Impossible(reason) => {
+                let message =
+                    format!("{}; CloudFormation could not try it, because {reason}", refusal.message());
+                Err(refusal.with_message(message))
+            }
+        }
+    }
+
+    /// Notes whether the outcome of a call leads to a temporary stack.
+    pub(super) fn note_refused_patch(&self, intent: &Intent, outcome: &Outcome) {
+        let Intent { logical_id, type_name, .. } = intent;
+        let mut refused = self.refused_patches.borrow_mut();
+
+        match outcome {
+            Outcome::Failed { code, message }
+                if intent.has_fallback && is_refusal_of_model(code, message) =>
+            {
+                let error = failed_call(self.key(), Operation::Update, logical_id, type_name, code, message);
+                refused.insert(logical_id.clone(), error)
+            }
+            _ => refused.remove(logical_id),
+        };
+    }
+
+    async fn update_in_stack(&self, update: &Update<'_>) -> Result<Attempt> {
+        let Update { target, state, .. } = update;
+        if ![state.lifted(), state.last_sent(), target.node()].iter().all(fits_template) {
+            return Ok(Attempt::Impossible(
+                "the resource has a secret that a template would store".to_owned(),
+            ));
+        }
+
+        let identifier = self.identifier(state);
+        let Some(live) = self.live_model(state, &identifier).await? else {
+            let message = format!("`{identifier}` does not exist");
+            return Err(failed_call(
+                self.key(),
+                Operation::Update,
+                target.logical_id,
+                target.type_name(),
+                "NotFound",
+                &message,
+            ));
+        };
+        let Some((before, desired)) = self.properties_of_templates(update, &live) else {
+            return Ok(Attempt::Impossible(
+                "what was changed by hand could make it replace the resource".to_owned(),
+            ));
+        };
+
+        let mut after = update.after.clone();
+        if target.restores.is_some() {
+            let kept = update_route::irremovable(&target.schema, state.properties(), &target.desired);
+            after.change_own(|own| own.residue.set_items(kept));
+        }
+        if schema::same(&before, &target.placeholders.stored(&desired)) {
+            return self.change(vec![put(target.logical_id, after)]).await.map(Attempt::Sent);
+        }
+
+        after.set_stabilizing(None);
+        let body = temporary_stack::body(&before, &desired);
+        let request = target.request(Operation::Update, body, vec![put(target.logical_id, after)]);
+        let request = Request { identifier: Some(identifier), ..request };
+        match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
+            Err(error) if is_failed_import(&error) => {
+                Ok(Attempt::Impossible(format!("its import has failed: {}", error.message())))
+            }
+            end => end.map(Attempt::Sent),
+        }
+    }
+
+    /// Returns the properties of the old template, and those of the new one with placeholders for secrets.
+    fn properties_of_templates(&self, update: &Update<'_>, live: &Value) -> Option<(Value, Value)> {
+        let Update { target, state, patch, .. } = update;
+        let mut before = deviating_properties(&target.schema, state, &target.desired, live)?;
+        let mut desired = target.body.clone();
+
+        let mut possible = patch.clone();
+        self.drop_irreversible(target, state, live, &mut possible);
+        for operation in patch {
+            let name = schema::patched(operation)?;
+            if !possible.contains(operation) {
+                before[&name] = live[&name].clone();
+                desired[&name] = live[&name].clone();
+            } else if operation["op"] == "add" && desired.get(&name).is_none() {
+                // The handler would keep the value of this property, so it gets the default.
+                desired[&name] = operation["value"].clone();
+            }
+        }
+        Some((before, desired))
+    }
+}
+
+fn is_failed_import(error: &Error) -> bool {
+    error.details().get("awsCode").is_some_and(|code| code == CANNOT_IMPORT)
+}

@@ -1,0 +1,248 @@
+//! Decides which updates CloudFormation makes in a [temporary stack](crate::provider::temporary_stack).
+
+use serde_json::Value;
+
+use super::diff::{kept_by_aws, removed_write_only};
+use super::live::imported::can_be_recorded;
+use super::{Operation, Step};
+use crate::provider::Fault;
+use crate::resource_types::{facts, has_working_updates, is_failing_update};
+use crate::schema::{self, PropertyPath, TypeSchema, same};
+use crate::secrets::dynamic_reference::HEAD;
+use crate::services;
+use crate::state::ResourceState;
+use crate::value::{MASK, Node, Secret};
+
+/// The ways that an update takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// Patches of the type are known to work, so a refusal is final.
+    Patch,
+    /// CloudFormation gets one try if Cloud Control refuses the patch.
+    PatchThenStack,
+    /// Only CloudFormation can remove a write-only property. If it cannot get the resource, a patch does the rest.
+    StackThenPatch,
+    /// The patch is known to fail.
+    Stack,
+}
+
+impl Route {
+    pub fn choose(schema: &TypeSchema, before: &Value, desired: &Value) -> Self {
+        let type_name = schema.type_name.as_str();
+
+        if facts(type_name).generator.is_some() {
+            // The properties of a secret may have its value, which no template may get.
+            Self::Patch
+        } else if is_failing_update(type_name, before, desired) {
+            Self::Stack
+        } else if !removed_by_stack(schema, before, desired).is_empty() {
+            Self::StackThenPatch
+        } else if services::knows(type_name)
+            || services::has_everyday_updates(type_name)
+            || has_working_updates(type_name)
+        {
+            Self::Patch
+        } else {
+            Self::PatchThenStack
+        }
+    }
+
+    pub const fn begins_with_stack(self) -> bool {
+        matches!(self, Self::Stack | Self::StackThenPatch)
+    }
+}
+
+/// Whether a change at a path may need a new resource.
+fn may_replace(schema: &TypeSchema, path: &PropertyPath) -> bool {
+    schema.create_only.iter().chain(&schema.conditional_create_only).any(|fixed| fixed.touches(path))
+}
+
+/// Returns the properties that only CloudFormation can remove.
+pub fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    if facts(&schema.type_name).generator.is_some() {
+        return Vec::new();
+    }
+    let removed = removed_write_only(schema, before, desired).into_iter();
+    removed.filter(|path| !may_replace(schema, path)).map(ToString::to_string).collect()
+}
+
+/// Returns the removed properties that keep their values on any route.
+pub fn irremovable(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
+    let removed = removed_by_stack(schema, before, desired);
+    let mut kept = kept_by_aws(schema, before, desired);
+    kept.retain(|name| !removed.contains(name));
+    kept
+}
+
+/// What AWS says of a time-out, a failed stabilization or a missing permission. CloudFormation would fail in the same way.
+const OTHER_CAUSES: &[&str] = &[
+    "access denied",
+    "accessdenied",
+    "circuit breaker",
+    "exceeded attempts",
+    "not authorized",
+    "rolled back",
+    "stabiliz",
+    "status code: 403",
+    "timed out",
+];
+
+/// Whether the reason for a failed patch may be the model to which Cloud Control has applied it.
+pub fn is_refusal_of_model(code: &str, message: &str) -> bool {
+    let message = message.to_lowercase();
+    let is_refusal = matches!(Fault::of_code(code), Fault::Invalid | Fault::NotUpdatable)
+        || ["GeneralServiceException", "InvalidRequestException"].contains(&code);
+
+    is_refusal && !OTHER_CAUSES.iter().any(|words| message.contains(words))
+}
+
+/// Whether a template can have these properties in their stored form. CloudFormation resolves the dynamic references of its own
+/// account and region, and also texts that only look like one.
+pub fn fits_template(properties: &Node) -> bool {
+    let secrets = properties.secrets();
+    let references = properties.preview().to_string().matches(HEAD).count();
+
+    references == secrets.len()
+        && secrets.iter().all(|secret| secret.token != MASK && **secret == Secret::own(&secret.token))
+}
+
+/// Returns the properties with which a resource is imported that may deviate from its record. A handler only changes what differs
+/// between two templates. Texts that others have set may be secrets, so they are left out.
+///
+/// Returns `None` if that could make CloudFormation ask for a new resource.
+pub fn deviating_properties(
+    schema: &TypeSchema,
+    state: &ResourceState,
+    desired: &Value,
+    live: &Value,
+) -> Option<Value> {
+    let mut properties = state.properties().as_object()?.clone();
+
+    for name in state.changed_by_hand() {
+        if !same(&state.properties()[name], &desired[name]) {
+            continue;
+        }
+        if may_replace(schema, &PropertyPath::new([name])) {
+            return None;
+        }
+        match live.get(name).filter(|value| can_be_recorded(value)) {
+            Some(value) => properties.insert(name.to_owned(), value.clone()),
+            None => properties.shift_remove(name),
+        };
+    }
+
+    for (name, attempted) in state.attempted() {
+        let is_readable = schema.write_only.iter().all(|path| path.top() != name);
+        let is_confirmed = is_readable && same(&live[name], &desired[name]);
+        if is_confirmed || !same(&state.properties()[name], &desired[name]) {
+            continue;
+        }
+        match attempted {
+            Value::Null => properties.shift_remove(name),
+            value => properties.insert(name.to_owned(), value.clone()),
+        };
+    }
+    Some(properties.into())
+}
+
+/// Says that an update is slower than others, and which removed values it leaves.
+pub(super) fn warnings(step: &Step) -> Vec<String> {
+    if step.operation != Operation::Update || !step.provisioner.patches_live_model() {
+        return Vec::new();
+    }
+    let Some((state, schema)) = step.before.as_ref().zip(schema::lookup(&step.type_name)) else {
+        return Vec::new();
+    };
+
+    let mut warnings = Vec::new();
+    if Route::choose(&schema, state.properties(), &step.desired).begins_with_stack() {
+        warnings.push(format!(
+            "CloudFormation updates `{}` in a temporary stack, because Cloud Control cannot make this change; that is slower",
+            step.id
+        ));
+    }
+
+    let kept = irremovable(&schema, state.properties(), &step.desired);
+    if !kept.is_empty() {
+        warnings.push(format!(
+            "AWS keeps what `{}` had in {}, because no update resets it; set the value that you want",
+            step.id,
+            kept.join(", ")
+        ));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::secrets::placeholders::lift;
+
+    #[test]
+    fn the_route_follows_from_what_is_known_of_the_type_and_the_change() {
+        for (type_name, before, desired, expected) in [
+            ("AWS::Synthetics::Canary", json!({}), json!({}), Route::Stack),
+            ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Body": {} }), Route::Stack),
+            ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Name": "n" }), Route::PatchThenStack),
+            ("AWS::EKS::Cluster", json!({}), json!({ "KubernetesNetworkConfig": { "A": 1 } }), Route::Stack),
+            ("AWS::EKS::Cluster", json!({}), json!({ "Version": "2" }), Route::Patch),
+            ("AWS::Lambda::Function", json!({}), json!({ "MemorySize": 1 }), Route::Patch),
+            ("AWS::S3::Bucket", json!({ "AccessControl": "Private" }), json!({}), Route::StackThenPatch),
+            ("AWS::SecretsManager::Secret", json!({ "SecretString": "s" }), json!({}), Route::Patch),
+            (
+                "AWS::RDS::DBInstance",
+                json!({ "DBSnapshotIdentifier": "s" }),
+                json!({}),
+                Route::PatchThenStack,
+            ),
+        ] {
+            let schema = schema::lookup(type_name).unwrap();
+            assert_eq!(Route::choose(&schema, &before, &desired), expected, "{type_name} {desired}");
+        }
+    }
+
+    #[test]
+    fn only_a_refusal_gets_another_try() {
+        for (code, message, expected) in [
+            ("InvalidRequest", "Timeout must be less than 900", true),
+            ("GeneralServiceException", "a schedule needs an expression", true),
+            ("GeneralServiceException", "ECS Deployment Circuit Breaker was triggered", false),
+            ("GeneralServiceException", "the role is not authorized to do that", false),
+            ("NotStabilized", "", false),
+            ("ServiceTimeout", "", false),
+            ("AccessDenied", "", false),
+        ] {
+            assert_eq!(is_refusal_of_model(code, message), expected, "{code}: {message}");
+        }
+    }
+
+    #[test]
+    fn a_template_gets_only_secrets_that_cloudformation_reads_itself() {
+        let reference = json!({ "Key": "a {{resolve:secretsmanager:key}}" });
+
+        assert!(fits_template(&lift(&reference, None)));
+        assert!(!fits_template(&Node::literal(&reference)));
+        assert!(!fits_template(&lift(&json!({ "Key": MASK }), None)));
+    }
+
+    #[test]
+    fn the_import_differs_where_the_resource_does_and_has_no_text_of_others() {
+        let schema = schema::lookup("AWS::Glue::Job").unwrap();
+        let desired = json!({ "Description": "ours", "Timeout": 1, "MaxRetries": 1, "GlueVersion": "4.0" });
+        let live = json!({ "Description": "theirs", "Timeout": 2, "MaxRetries": 3, "GlueVersion": "4.0" });
+
+        let mut state = ResourceState::new("AWS::Glue::Job", "job");
+        let mut attempted = state.clone();
+        state.set_properties(desired.clone());
+        attempted.set_properties(
+            json!({ "Description": "ours", "Timeout": 1, "MaxRetries": 3, "GlueVersion": "wrong" }),
+        );
+        state.note_failed_update(&attempted, "call");
+        state.add_changed_by_hand(["Description", "Timeout"]);
+
+        let expected = json!({ "Timeout": 2, "MaxRetries": 3, "GlueVersion": "4.0" });
+        assert_eq!(deviating_properties(&schema, &state, &desired, &live), Some(expected));
+    }
+}

@@ -1,0 +1,113 @@
+//! The stages of an update in a [temporary stack](crate::provider::temporary_stack).
+//!
+//! Source: AWS CloudFormation User Guide, "Stack status codes".
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::stack_status::failure_of;
+use crate::provider::temporary_stack::{CANNOT_IMPORT, ROLLBACK_FAILED};
+use crate::provider::{Fault, Status};
+
+/// How far a call is. The journal has this as its request token, because a stack that is gone no longer tells the outcome.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Stage {
+    Changing,
+    Changed,
+    Failed { code: String, message: String },
+}
+
+/// What comes next in a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Wait,
+    CreateChangeSet,
+    ExecuteChangeSet,
+    Update,
+    NoteSuccess,
+    NoteFailure,
+    DeleteStack,
+    End,
+}
+
+impl Stage {
+    pub fn token(&self) -> String {
+        json!(self).to_string()
+    }
+
+    pub fn parse(token: &str) -> Option<Self> {
+        serde_json::from_str(token).ok()
+    }
+
+    /// Decides from the status of the stack. One that does not exist counts as `DELETE_COMPLETE`.
+    pub fn next(&self, status: &str) -> Action {
+        let is_busy = status.ends_with("_IN_PROGRESS") && status != "REVIEW_IN_PROGRESS";
+
+        match (self, status) {
+            _ if is_busy => Action::Wait,
+            (Self::Changing, "DELETE_COMPLETE") => Action::CreateChangeSet,
+            (Self::Changing, "REVIEW_IN_PROGRESS") => Action::ExecuteChangeSet,
+            (Self::Changing, "IMPORT_COMPLETE") => Action::Update,
+            (Self::Changing, "UPDATE_COMPLETE") => Action::NoteSuccess,
+            (Self::Changing, _) => Action::NoteFailure,
+            (_, "DELETE_COMPLETE") => Action::End,
+            _ => Action::DeleteStack,
+        }
+    }
+
+    /// Returns the stage after a failure that has left the stack in this status.
+    pub fn failed(status: &str, message: String) -> Self {
+        let code = match (status, failure_of(message.clone())) {
+            ("IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE", Status::Failed { code, .. }) => {
+                // cdkd makes a replacement itself, and only if the plan has named it.
+                if Fault::of_code(&code) == Fault::ReplacementDenied {
+                    "NotUpdatable".to_owned()
+                } else {
+                    code
+                }
+            }
+            _ if status.starts_with("UPDATE_") => ROLLBACK_FAILED.to_owned(),
+            _ => CANNOT_IMPORT.to_owned(),
+        };
+        Self::Failed { code, message }
+    }
+
+    /// Returns the status with which the call ends once the stack is gone.
+    pub fn outcome(self) -> Status {
+        match self {
+            Self::Changing => Status::InProgress,
+            Self::Changed => Status::Success,
+            Self::Failed { code, message } => Status::Failed { code, message },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stack_is_deleted_only_after_the_outcome_is_known_and_in_any_case() {
+        let failed = Stage::failed("REVIEW_IN_PROGRESS", "no".to_owned());
+
+        for status in ["REVIEW_IN_PROGRESS", "IMPORT_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_FAILED"] {
+            assert!(![Action::DeleteStack, Action::End].contains(&Stage::Changing.next(status)));
+            assert_eq!(failed.next(status), Action::DeleteStack);
+        }
+        assert_eq!(Stage::parse(&failed.token()), Some(failed));
+    }
+
+    #[test]
+    fn a_failure_says_how_far_cloudformation_has_come() {
+        for (status, message, code) in [
+            ("IMPORT_ROLLBACK_COMPLETE", "(HandlerErrorCode: NotFound)", CANNOT_IMPORT),
+            ("UPDATE_ROLLBACK_COMPLETE", "(HandlerErrorCode: InvalidRequest)", "InvalidRequest"),
+            ("UPDATE_ROLLBACK_COMPLETE", "Action denied by stack policy", "NotUpdatable"),
+            ("UPDATE_ROLLBACK_FAILED", "(HandlerErrorCode: InvalidRequest)", ROLLBACK_FAILED),
+        ] {
+            let expected = Stage::Failed { code: code.to_owned(), message: message.to_owned() };
+            assert_eq!(Stage::failed(status, message.to_owned()), expected);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! An update that CloudFormation makes in the place of Cloud Control. It imports the resource into a stack, changes it, and deletes
+//! the stack without it. All of that is one call, so no record ever knows the stack.
+//!
+//! Source: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack".
+
+use serde_json::{Map, Value, json};
+
+use super::{Intent, mark, single_resource_stack};
+use crate::error::Result;
+use crate::name::StackName;
+use crate::schema;
+use crate::state::tree::parts;
+use crate::value::Node;
+
+/// The code of a call in which CloudFormation has not got the resource.
+pub const CANNOT_IMPORT: &str = "CannotImport";
+/// The code of the only failure after which the resource may have changed.
+pub const ROLLBACK_FAILED: &str = "UpdateRollbackFailed";
+
+/// Returns the body of a call.
+pub fn body(before: &Value, desired: &Value) -> Value {
+    json!({ "Before": before, "Desired": desired })
+}
+
+/// The stack of one call. Its templates have references in the place of secrets.
+pub struct TemporaryStack {
+    pub name: String,
+    /// The item of `ResourcesToImport`.
+    pub resource: Value,
+    pub old_template: Value,
+    pub new_template: Value,
+}
+
+impl TemporaryStack {
+    pub fn new(stack: &StackName, intent: &Intent) -> Result<Self> {
+        let (_, logical_id) = parts(&intent.logical_id);
+        let body = Node::from_document(&intent.body)?.stored().unwrap_or_default();
+        let template = |properties: &Value| {
+            json!({
+                "Description": format!("cdkd updates `{logical_id}` of {stack} through this stack, and then deletes it."),
+                "Resources": { logical_id: {
+                    "Type": intent.type_name, "Properties": properties,
+                    "DeletionPolicy": "Retain", "UpdateReplacePolicy": "Retain",
+                } },
+            })
+        };
+
+        let schema = schema::lookup(&intent.type_name).unwrap_or_default();
+        let values = intent.identifier.as_deref().unwrap_or_default().split('|');
+        let mut identifier = Map::new();
+        for (name, value) in schema.primary_identifier.iter().zip(values) {
+            // An optional part is empty, which no value of the request may be.
+            if !value.is_empty() {
+                identifier.insert(name.to_string(), json!(value));
+            }
+        }
+
+        Ok(Self {
+            name: single_resource_stack::name(stack, logical_id, mark(&intent.client_token)),
+            resource: json!({
+                "ResourceType": intent.type_name, "LogicalResourceId": logical_id, "ResourceIdentifier": identifier,
+            }),
+            old_template: template(&body["Before"]),
+            new_template: template(&body["Desired"]),
+        })
+    }
+}

@@ -1,0 +1,68 @@
+//! What is known about the updates of Cloud Control. It gives a handler the model that it has read, with a patch, where
+//! CloudFormation gives it the old and the new template.
+
+use serde_json::Value;
+
+use self::Updates::{All, Changing, With};
+
+/// The updates of a type that Cloud Control refuses or gets wrong.
+enum Updates {
+    All,
+    /// Those of a resource that has a value at this pointer.
+    With(&'static str),
+    /// Those that change this property.
+    Changing(&'static str),
+}
+
+/// A number alone is that of an issue of go-to-k/cdkd.
+const FAILING: &[(&str, Updates)] = &[
+    ("AWS::AmazonMQ::Broker", All),                                 // 6788
+    ("AWS::ApiGatewayV2::Api", With("/Body")),                      // 5260
+    ("AWS::ApiGatewayV2::Api", With("/BodyS3Location")),            // 5260
+    ("AWS::Batch::ComputeEnvironment", With("/UpdatePolicy")),      // 6822
+    ("AWS::DataSync::Task", All),                                   // 6676
+    ("AWS::EC2::NetworkInterface", Changing("PrivateIpAddresses")), // 7099
+    ("AWS::EKS::Cluster", Changing("KubernetesNetworkConfig")),     // 7099
+    ("AWS::Glue::Job", All),                                        // `src/revert` of go-to-k/cdk-real-drift
+    ("AWS::GuardDuty::Detector", All),                              // 4910
+    ("AWS::ImageBuilder::InfrastructureConfiguration", All),        // 6569
+    ("AWS::Pipes::Pipe", With("/SourceParameters")), // 4423, and pulumi-aws-native issues 1696 and 1720
+    ("AWS::Synthetics::Canary", All),                // 6553, and pulumi-aws-native issue 941
+];
+
+/// Its handler passes the model to `PutParameter`, and a read adds nothing that this refuses
+/// (aws-cloudformation-resource-providers-ssm, `Translator`).
+const PARAMETER: &str = "AWS::SSM::Parameter";
+
+fn measured() -> impl Iterator<Item = &'static str> {
+    include_str!("measured_updates.txt").lines().filter(|line| !line.starts_with('#'))
+}
+
+/// Whether Cloud Control is known to refuse an update, or to get it wrong.
+pub fn is_failing_update(type_name: &str, before: &Value, desired: &Value) -> bool {
+    let mut entries = FAILING.iter().filter(|(name, _)| *name == type_name);
+
+    entries.any(|(_, updates)| match updates {
+        All => true,
+        With(pointer) => desired.pointer(pointer).is_some(),
+        Changing(name) => before[name] != desired[name],
+    })
+}
+
+/// Whether Cloud Control is known to update a type.
+pub fn has_working_updates(type_name: &str) -> bool {
+    type_name == PARAMETER || measured().any(|name| name == type_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::lookup;
+
+    #[test]
+    fn all_types_can_be_updated() {
+        for type_name in FAILING.iter().map(|(name, _)| *name).chain(measured()) {
+            assert!(lookup(type_name).is_some_and(|schema| schema.mutable()), "{type_name}");
+        }
+    }
+}
