@@ -196,8 +196,11 @@ pub async fn json(
     operation: &str,
     input: &Value,
 ) -> Result<Value, Failure> {
-    let version =
-        if ["cloudcontrolapi", "monitoring", "sqs", "states"].contains(&service) { "1.0" } else { "1.1" };
+    let version = if ["cloudcontrolapi", "dynamodb", "monitoring", "sqs", "states"].contains(&service) {
+        "1.0"
+    } else {
+        "1.1"
+    };
     let request = Request {
         method: "POST",
         endpoint: endpoint(config, if service == "ecr" { "api.ecr" } else { service }, region),

@@ -5,7 +5,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{
     Address, Progress, Provider, ProviderKind, ProviderResult, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
 };
-use cdkd_core::services::{Checkpoint, Operation, Task, deletes};
+use cdkd_core::services::{Checkpoint, Operation, Task, deletes, dynamodb_indexes};
 use cdkd_core::state::tree::parts;
 use serde_json::Value;
 
@@ -98,6 +98,16 @@ impl Provider for ServiceProvider<'_> {
             let response =
                 services.find_delete(&session.key.region, address.type_name, address.identifier).await;
             secrets.gated(response, |found| found)
+        })
+    }
+
+    fn has_changing_indexes<'a>(&'a self, table: &'a str, desired: &'a Value) -> Pending<'a, bool> {
+        Box::pin(async move {
+            match self.0.services.ask(&dynamodb_indexes::request(table), self.0.region()).await {
+                Ok(response) => dynamodb_indexes::are_changing(&response, desired),
+                // After any other failure, the update says what is wrong.
+                Err(failure) => failure.throttled(),
+            }
         })
     }
 

@@ -169,6 +169,7 @@ impl ServiceApis {
                 Service::S3 => s3(config, region, request).await,
                 Service::Sns => query(config, region, "sns", "2010-03-31", request).await,
                 Service::CodeBuild => json(config, region, "codebuild", "CodeBuild_20161006", request).await,
+                Service::DynamoDb => json(config, region, "dynamodb", "DynamoDB_20120810", request).await,
                 Service::Ecr => {
                     json(config, region, "ecr", "AmazonEC2ContainerRegistry_V20150921", request).await
                 }

@@ -10,14 +10,26 @@ use crate::error::Result;
 use crate::plan::irreversible;
 use crate::protocol::call::{End, Request};
 use crate::provider::{ProviderKind, Subject, choose, custom};
-use crate::resource_types::facts;
+use crate::resource_types::{IntermediateState, facts};
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
 use crate::state::{Change, ResourceState};
 use crate::value::GeneratedSecret;
 use crate::{plan, schema};
 
+/// The time between two looks at the indexes of a table, in milliseconds.
+const INDEX_POLL: u64 = 2000;
+
 impl Target<'_> {
+    /// Returns the way through several updates, if a property changes that may need them.
+    fn way_through(&self, state: &ResourceState) -> Option<IntermediateState> {
+        let way = facts(self.type_name()).intermediate_state?;
+        schema::changed(&self.before(state), &self.desired)
+            .iter()
+            .any(|name| name == way.property)
+            .then_some(way)
+    }
+
     /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
         let mut patch = plan::patch(&self.schema, &self.before(state), &self.desired);
@@ -82,22 +94,35 @@ impl Engine<'_> {
     /// run goes on from there.
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         let mut state = state.clone();
-        while let Some(next) = self.intermediate_target(target, &state).await? {
+        while let Some(way) = target.way_through(&state) {
+            finish!(self.wait_for_indexes(target, &state).await);
+            let Some(next) = self.intermediate_target(target, &state, way).await? else { break };
+
             finish!(self.update_once(&next, &state).await?);
             state = self.resource(target.logical_id).unwrap_or(state);
         }
         self.update_once(target, &state).await
     }
 
+    async fn wait_for_indexes(&self, target: &Target<'_>, state: &ResourceState) -> End {
+        let service = self.host.provider(ProviderKind::Service);
+        let table = self.identifier(state);
+
+        while service.has_changing_indexes(&table, &target.desired).await {
+            self.interrupt.cut_short(self.pause(INDEX_POLL, false)).await;
+            if self.is_late() || self.interrupt.has_come() {
+                return End::Later;
+            }
+        }
+        End::Done
+    }
+
     async fn intermediate_target<'a>(
         &self,
         target: &Target<'a>,
         state: &ResourceState,
+        way: IntermediateState,
     ) -> Result<Option<Target<'a>>> {
-        let Some(way) = facts(target.type_name()).intermediate_state else { return Ok(None) };
-        if !schema::changed(&target.before(state), &target.desired).iter().any(|name| name == way.property) {
-            return Ok(None);
-        }
         // A failed update may have changed more than the record says.
         let Some(live) = self.live_model(state, &self.identifier(state)).await? else { return Ok(None) };
         let Some(body) = (way.next)(&live, state.properties(), &target.body) else { return Ok(None) };

@@ -82,6 +82,11 @@ pub trait Provider {
         Box::pin(ready(Ok(None)))
     }
 
+    /// Whether a table still works on [its indexes](crate::services::dynamodb_indexes), so that an update has to wait.
+    fn has_changing_indexes<'a>(&'a self, _table: &'a str, _desired: &'a Value) -> Pending<'a, bool> {
+        Box::pin(ready(false))
+    }
+
     /// Whether an update may delete the resource at once, in favour of a new one.
     fn replaces_in_place<'a>(
         &'a self,

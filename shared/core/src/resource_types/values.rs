@@ -164,6 +164,7 @@ pub type Warning = fn(&str, &Value) -> Option<String>;
 pub enum Service {
     CloudFormation,
     CodeBuild,
+    DynamoDb,
     Ec2,
     Ecr,
     Ecs,

@@ -31,6 +31,7 @@ pub use request::{Action, ServiceRequest};
 mod checkpoint;
 mod codebuild_project;
 pub mod deletes;
+pub mod dynamodb_indexes;
 
 mod ec2;
 mod ec2_eip;
