@@ -261,6 +261,8 @@ pub struct TypeFacts {
     pub listed_resources: &'static [ListedResources],
 
     // These facts are about resources in single-resource stacks.
+    /// Whether the handlers need properties that Cloud Control does not give them, so that the type counts as unsupported there.
+    pub needs_template: bool,
     /// The parts of an `UpdatePolicy` that CloudFormation carries out.
     pub update_policies: &'static [&'static str],
     /// Whether CloudFormation carries out every `CreationPolicy` and `UpdatePolicy`.
@@ -383,6 +385,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     adds_to_documents: false,
     changes_case_of_names: false,
     listed_resources: &[],
+    needs_template: false,
     update_policies: &[],
     acts_on_any_policy: false,
     may_wait_for_signals: false,

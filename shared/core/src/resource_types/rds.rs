@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{DeleteAction, Naming, ORDINARY, ServiceDelete, TypeFacts, echoes};
+use crate::json::strings;
 use crate::resource_types::Service;
 
 pub(super) const TYPES: &[TypeFacts] = &[
@@ -90,6 +91,14 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts {
+        name: "AWS::RDS::DBProxyTargetGroup",
+        // Its read and its delete lack the name of the proxy (cloudformation-coverage-roadmap issue 2132).
+        needs_template: true,
+        service_delete: Some(ServiceDelete::Action(&PROXY_TARGETS)),
+        deleted_identifiers: Some(proxy_targets),
+        ..ORDINARY
+    },
+    TypeFacts {
         name: "AWS::RDS::DBSubnetGroup",
         naming: Naming::LowerCase("DBSubnetGroupName", 255),
         ..ORDINARY
@@ -114,6 +123,24 @@ pub(super) const TYPES: &[TypeFacts] = &[
 
 /// The handlers of AWS leave these as they are in a rollback (aws-cloudformation-resource-providers-rds, `Translator`).
 const ONLY_GROWS: &[&str] = &["AllocatedStorage", "EngineVersion"];
+
+const PROXY_TARGETS: DeleteAction = DeleteAction {
+    service: Service::Rds,
+    action: "DeregisterDBProxyTargets",
+    identifier: &["DBProxyName", "DBClusterIdentifiers", "DBInstanceIdentifiers"],
+    snapshot: None,
+    no_snapshot: None,
+    describe: None,
+};
+
+/// Returns the targets of a group. The group itself goes with its proxy.
+fn proxy_targets(_: &str, properties: &Value) -> Option<Vec<String>> {
+    let proxy = properties["DBProxyName"].as_str()?;
+    let clusters = strings(&properties["DBClusterIdentifiers"]).map(|cluster| format!("{proxy}|{cluster}|"));
+    let instances =
+        strings(&properties["DBInstanceIdentifiers"]).map(|instance| format!("{proxy}||{instance}"));
+    Some(clusters.chain(instances).collect())
+}
 
 const CLUSTER: DeleteAction = DeleteAction {
     service: Service::Rds,

@@ -171,6 +171,9 @@ impl TypeSchema {
         name::apply_naming_facts(self);
         let facts = facts(&self.type_name);
         self.reference = facts.reference.map(str::to_owned).or(self.reference.take());
+        if facts.needs_template {
+            self.handlers.clear();
+        }
         let also = facts.also_create_only.iter();
         self.create_only.extend(also.map(|property| PropertyPath::new([(*property).to_owned()])));
     }

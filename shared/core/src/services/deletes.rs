@@ -108,7 +108,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
         let input = json!({ "VolumeId": identifier, "TagSpecifications": tags });
         return Service::Ec2.action("CreateSnapshot").with(input);
     };
-    let parts = known.identifier.iter().zip(identifier.split('|'));
+    let parts = known.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
     let mut input: Map<String, Value> = parts.map(|(name, part)| parameter(name, part)).collect();
     match (snapshot, known.snapshot, known.no_snapshot) {
         (Some(name), Some(parameter), _) => drop(input.insert(parameter.to_owned(), json!(name))),
@@ -274,5 +274,15 @@ mod tests {
         ] {
             assert_eq!(state(type_name, &response), expected, "{type_name} {response:?}");
         }
+    }
+
+    #[test]
+    fn the_target_group_of_a_proxy_without_a_stack_gives_up_its_targets() {
+        const GROUP: &str = "AWS::RDS::DBProxyTargetGroup";
+        let properties = json!({ "DBProxyName": "proxy", "DBInstanceIdentifiers": ["orders"] });
+
+        let [identifier] = identifiers(GROUP, "arn:group", &properties).unwrap().try_into().unwrap();
+        let request = begin(GROUP, &identifier, None, &Value::Null);
+        assert_eq!((request.action, request.input), ("DeregisterDBProxyTargets", properties));
     }
 }
