@@ -9,7 +9,15 @@ pub(super) const TYPES: &[TypeFacts] = &[
         minted_secrets: &["Value"],
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::ApiGateway::BasePathMapping", empty_identifier_part: "(none)", ..ORDINARY },
+    TypeFacts {
+        name: "AWS::ApiGateway::BasePathMapping",
+        empty_identifier_part: "(none)",
+        identifier_of_properties: Some(|mapping| {
+            let path = mapping["BasePath"].as_str().filter(|path| !path.is_empty()).unwrap_or("(none)");
+            Some(format!("{}|{path}", mapping["DomainName"].as_str()?))
+        }),
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::ApiGateway::Deployment",
         served_stage: Some(ServedStage {

@@ -7,6 +7,12 @@ use super::{
     echoes,
 };
 
+fn route_identifier(route: &Value) -> Option<String> {
+    let names = ["DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId"];
+    let destination = names.iter().find_map(|name| route[name].as_str())?;
+    Some(format!("{}|{destination}", route["RouteTableId"].as_str()?))
+}
+
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::EC2::ClientVpnTargetNetworkAssociation",
@@ -39,6 +45,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
         usable_early_by: Some(&["AWS::EC2::Route"]),
         ..ORDINARY
     },
+    TypeFacts { name: "AWS::EC2::Route", identifier_of_properties: Some(route_identifier), ..ORDINARY },
     TypeFacts {
         name: "AWS::EC2::SecurityGroup",
         has_unreadable_id: true,
@@ -98,6 +105,10 @@ pub(super) const TYPES: &[TypeFacts] = &[
         name: "AWS::EC2::VPCGatewayAttachment",
         is_freed_late: true,
         tool_id: Some(ToolId::Parts(2, attachment_identifier)),
+        identifier_of_properties: Some(|attachment| {
+            let kind = if attachment["VpnGatewayId"].is_null() { "IGW" } else { "VGW" };
+            Some(format!("{kind}|{}", attachment["VpcId"].as_str()?))
+        }),
         ..ORDINARY
     },
     TypeFacts {

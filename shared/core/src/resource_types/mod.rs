@@ -142,6 +142,9 @@ pub struct TypeFacts {
     pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
     /// Returns the identifier of the resource with a name, if the identifier is an ARN or a URL.
     pub identifier_of_name: Option<fn(&Account, &Region, &str) -> String>,
+    /// Returns the identifier from the properties alone. Old stacks have generated physical ids for such a type, which say nothing
+    /// (go-to-k/cdkd issue 356).
+    pub identifier_of_properties: Option<fn(&Value) -> Option<String>>,
     /// Finds a part of the identifier that neither the template has nor the physical id as a whole.
     pub missing_identifier_part: Option<IdentifierPart>,
     /// The parts of the identifier that an update changes. The physical id on record stays, and the properties have them.
@@ -336,6 +339,7 @@ const ORDINARY: TypeFacts = TypeFacts {
     reference_of_identifier: None,
     identifier_of_reference: None,
     identifier_of_name: None,
+    identifier_of_properties: None,
     missing_identifier_part: None,
     changing_identifier: &[],
     parent_of_credential: None,

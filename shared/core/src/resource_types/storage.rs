@@ -33,7 +33,13 @@ pub(super) const TYPES: &[TypeFacts] = &[
         always_returned: Properties::All,
         ..ORDINARY
     },
-    TypeFacts { name: "AWS::S3::BucketPolicy", is_attachment: true, only_stores_names: true, ..ORDINARY },
+    TypeFacts {
+        name: "AWS::S3::BucketPolicy",
+        identifier_of_properties: Some(|policy| policy["Bucket"].as_str().map(str::to_owned)),
+        is_attachment: true,
+        only_stores_names: true,
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::S3Express::AccessPoint",
         // The name contains the availability zone.

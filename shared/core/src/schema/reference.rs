@@ -69,6 +69,12 @@ pub fn identifier_with(schema: &TypeSchema, reference: &str, model: &Value) -> O
     if is_compound_identifier(schema, reference, model) {
         return Some(reference.to_owned());
     }
+    if !reference.contains('|')
+        && let Some(identifier) = facts(type_name).identifier_of_properties.and_then(|find| find(model))
+    {
+        return Some(identifier);
+    }
+
     let part = facts(type_name).missing_identifier_part.and_then(|find| find(reference, model));
     let mut model = model.clone();
     if let (Some((name, value)), Some(model)) = (part, model.as_object_mut()) {
@@ -388,6 +394,31 @@ mod tests {
             ("AWS::S3::Bucket", json!({}), Delete),
         ] {
             assert_eq!(default_deletion_policy(type_name, &properties), want, "{type_name} {properties}");
+        }
+    }
+
+    #[test]
+    fn the_generated_ids_of_old_stacks_do_not_hide_their_resources() {
+        for (type_name, properties, expected) in [
+            ("AWS::S3::BucketPolicy", json!({ "Bucket": "files" }), "files"),
+            (
+                "AWS::EC2::Route",
+                json!({ "RouteTableId": "rtb-1", "DestinationIpv6CidrBlock": "::/0" }),
+                "rtb-1|::/0",
+            ),
+            (
+                "AWS::EC2::VPCGatewayAttachment",
+                json!({ "VpcId": "vpc-1", "InternetGatewayId": "igw-1" }),
+                "IGW|vpc-1",
+            ),
+            (
+                "AWS::ApiGateway::BasePathMapping",
+                json!({ "DomainName": "example.com" }),
+                "example.com|(none)",
+            ),
+        ] {
+            let found = identifier_with(&lookup(type_name).unwrap(), "Web-Thing-1A2B3C4D5E6F7", &properties);
+            assert_eq!(found.as_deref(), Some(expected));
         }
     }
 }
