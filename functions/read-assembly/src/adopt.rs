@@ -6,7 +6,7 @@ use std::time::Duration;
 use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_aws::tasks::{UNLIMITED, concurrently};
-use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly};
+use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly, note_name_sources};
 use cdkd_core::assembly::input::{DeployInput, Location};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
@@ -94,6 +94,9 @@ pub(crate) async fn read_stacks(
             kept_outputs,
         });
     }
+    note_name_sources(&stacks, &mut adoption.stacks);
+    adoption.warnings.extend(adoption.stacks.iter().filter_map(|(key, stack)| name_warning(key, stack)));
+
     // A dry run goes on, so that it also lists the obstacles that only a plan shows.
     if !run.dry_run || stacks.is_empty() {
         list_obstacles(std::mem::take(&mut adoption.obstacles))?;
@@ -153,6 +156,16 @@ impl Adoption {
         self.stacks.insert(key.clone(), adopted);
         Ok(kept_outputs)
     }
+}
+
+fn name_warning(key: &RecordKey, stack: &AdoptedStack) -> Option<String> {
+    if stack.name_sources.is_empty() {
+        return None;
+    }
+    let ids = Vec::from_iter(stack.name_sources.clone()).join(", ");
+    Some(format!(
+        "other resources are named after {ids} of {key}; CloudFormation keeps such custom resources unless they have secrets, so that a release calls no handler again"
+    ))
 }
 
 /// Says what becomes of the denials of a stack policy.

@@ -127,7 +127,7 @@ impl Client {
     /// Fails with `CannotRelease` if CloudFormation refuses a resource, or would replace one when it gets the template of the app.
     /// Then CloudFormation has none of the stacks.
     pub async fn import_stacks(&self, plans: &[&HandBack], begin: impl Fn(&HandBack)) -> Result<()> {
-        self.check_export_names(plans).await?;
+        self.check_release(plans).await?;
         for (number, plan) in plans.iter().enumerate() {
             begin(plan);
             let imported = match self.import_stack(plan).await {
@@ -151,6 +151,22 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// Refuses what only shows in all stacks of a release together.
+    ///
+    /// # Errors
+    /// Fails with `CannotRelease`.
+    pub async fn check_release(&self, plans: &[&HandBack]) -> Result<()> {
+        let mut by_region: BTreeMap<&Region, Vec<_>> = BTreeMap::new();
+        for plan in plans {
+            by_region.entry(&plan.key.region).or_default().push((*plan, self.record(&plan.key).await?));
+        }
+        for stacks in by_region.values() {
+            plan::check_drawn_names(stacks)?;
+        }
+
+        self.check_export_names(plans).await
     }
 
     /// Refuses an export whose name another stack of CloudFormation or of the release has. CloudFormation would notice that only after

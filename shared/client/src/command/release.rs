@@ -117,7 +117,7 @@ impl Release {
             forget.plan_id = Some(id);
         }
         if self.dry_run {
-            return client.check_export_names(&all).await;
+            return client.check_release(&all).await;
         }
         if !self.yes && !terminal.confirm(&question)? {
             return Ok(());

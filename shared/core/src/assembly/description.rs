@@ -13,6 +13,7 @@ use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
 use crate::state::tree::id;
 use crate::template::cloudformation_only::{BY_CLOUDFORMATION, WAIT_CONDITION};
+use crate::template::drawn_names::{self, DrawnName};
 use crate::template::for_cloudformation::pins::unpinned;
 use crate::template::for_cloudformation::{original, texts};
 use crate::template::{Lookup, LookupResult};
@@ -126,6 +127,14 @@ impl StackDescription {
         }
     }
 
+    /// Adds the stack and its nested stacks under their full names.
+    fn add_to<'s>(&'s self, name: String, all: &mut BTreeMap<String, &'s Self>) {
+        for (logical_id, nested) in &self.nested {
+            nested.add_to(id(&name, logical_id), all);
+        }
+        all.insert(name, self);
+    }
+
     /// Writes the templates of the stack and its nested stacks. Returns the name of that of the stack.
     fn write(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> String {
         let mut template = unpinned(&original(&self.template));
@@ -152,6 +161,29 @@ fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
     let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
     let conditions = resources.filter(|resource| resource["Type"] == WAIT_CONDITION);
     conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
+}
+
+/// Sets [`AdoptedStack::name_sources`].
+pub fn note_name_sources(
+    stacks: &BTreeMap<RecordKey, StackDescription>,
+    adopted: &mut BTreeMap<RecordKey, AdoptedStack>,
+) {
+    let mut all = BTreeMap::new();
+    for (key, stack) in stacks {
+        stack.add_to(key.stack.to_string(), &mut all);
+    }
+    let originals: Vec<Value> = all.values().map(|stack| original(&stack.template)).collect();
+    let templates = all.keys().cloned().zip(&originals).collect();
+    let exists = |name: &str, logical_id: &str| {
+        all.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
+    };
+
+    for DrawnName { source, .. } in drawn_names::find(&templates, &exists) {
+        let (root, path) = source.stack.split_once('~').unwrap_or((&source.stack, ""));
+        if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
+            stack.name_sources.insert(id(path, &source.logical_id));
+        }
+    }
 }
 
 /// Returns the files of a cloud assembly with these stacks.
@@ -210,6 +242,9 @@ pub struct AdoptedStack {
     /// The ids of the handles of wait conditions. They remain too, because CloudFormation cannot give a condition another handle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub handles: BTreeSet<String>,
+    /// The ids of the custom resources whose values [name other resources](drawn_names). They remain until they change.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub name_sources: BTreeSet<String>,
     /// See [`StackDescription::fetched`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fetched: BTreeMap<String, String>,

@@ -200,7 +200,9 @@ impl Engine<'_> {
     ) -> Result<()> {
         state.set_protected(adoption.stack.protected.contains(id));
         let remains = has_to_remain(state.resource_type(), state.physical_id(), state.properties())
-            || adoption.stack.handles.contains(id);
+            || adoption.stack.handles.contains(id)
+            // With a reference in the place of a secret, CloudFormation would call the handler.
+            || adoption.stack.name_sources.contains(id) && state.lifted().secrets().is_empty();
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(id, warning_of_missing(id, state.resource_type(), state.physical_id()));
         } else if remains {

@@ -137,6 +137,7 @@ impl Engine<'_> {
         let is_deleted = plan::is_deleting(policy, recorded.state.resource_type());
         if is_deleted {
             finish!(Box::pin(self.hand_stage_over(&recorded.logical_id, &recorded.state, None)).await?);
+            finish!(Box::pin(self.take_out_of_stack(&recorded.state)).await?);
         }
         if is_deleted
             && let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await?

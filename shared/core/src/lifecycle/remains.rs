@@ -4,9 +4,10 @@
 
 use super::engine::Engine;
 use crate::error::{Code, Error, Result};
+use crate::protocol::call::End;
 use crate::provider::single_resource_stack::is_needed;
 use crate::provider::{Subject, choose};
-use crate::references::remains::Address;
+use crate::references::remains::{Address, remains_until_changed};
 use crate::services::{Operation, deletes};
 use crate::state::ResourceState;
 use crate::template::cloudformation_only::WAIT_CONDITION;
@@ -33,6 +34,24 @@ impl Engine<'_> {
         let mut state = state.clone();
         state.leave_stack();
         Ok(Some(state))
+    }
+
+    /// Takes a resource out of its stack if it [remains only until it changes](remains_until_changed).
+    pub(super) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
+        let Some(address) = Address::of(state).filter(|_| remains_until_changed(state)) else {
+            return Ok(End::Done);
+        };
+        if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {
+            return Ok(End::Later);
+        }
+
+        if self.read(state, state.resource_type(), &address.to_string()).await?.is_some() {
+            let Address { stack, logical_id } = address;
+            let message = format!("the stack `{stack}` of CloudFormation has not given up `{logical_id}`");
+            return Err(Error::new(Code::ProvisioningFailed, message)
+                .hint("try again; the events of that stack may say why"));
+        }
+        Ok(End::Done)
     }
 }
 

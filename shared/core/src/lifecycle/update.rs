@@ -74,6 +74,7 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
 impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        finish!(Box::pin(self.take_out_of_stack(state)).await?);
         let outside = Box::pin(self.outside_of_stack(state, Operation::Update)).await?;
         if let Some(state) = &outside {
             finish!(self.change(vec![put(target.logical_id, state.clone())]).await?);

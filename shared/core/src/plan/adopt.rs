@@ -11,7 +11,8 @@ use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, Region};
 use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
-use crate::references::remains::Address;
+use crate::references::remains::{Address, remains_until_changed};
+use crate::resource_types::facts;
 use crate::schema;
 use crate::state::tree::parts;
 use crate::state::{Record, ResourceState};
@@ -59,15 +60,35 @@ pub fn adopt(plan: &mut Plan, there: &IndexMap<String, String>) -> Result<()> {
     Error::all(errors)
 }
 
-/// Warns of a step that replaces a remaining resource. CloudFormation cannot import its successor.
-pub(super) fn warning_of_replacement(step: &Step) -> Option<String> {
-    let Address { stack, .. } = Address::of(step.before.as_ref()?)?;
-    (step.operation == Operation::Replace).then(|| {
-        format!(
-            "`{}` has remained in the stack `{stack}` of CloudFormation, and its successor will not be there; `cdkdctl release` may then be refused",
-            step.id
-        )
-    })
+/// Warns of a step after which an adopted stack may not be able to go back to CloudFormation.
+pub(super) fn warning_about_release(step: &Step, record: &Record) -> Option<String> {
+    let id = &step.id;
+    let Some(state) = &step.before else {
+        let is_one_way =
+            step.operation == Operation::Create && cannot_go_back(&step.type_name, &step.desired);
+        return (is_one_way && record.resources().any(|(_, state)| state.is_imported())).then(|| {
+            format!(
+                "CloudFormation cannot import `{id}` ({}), so `cdkdctl release` is refused as long as the stack has it",
+                step.type_name
+            )
+        });
+    };
+
+    let Address { stack, .. } = Address::of(state)?;
+    let consequence = match step.operation {
+        Operation::Replace => "its successor will not be there",
+        Operation::Update if remains_until_changed(state) => "leaves it for this update",
+        _ => return None,
+    };
+    Some(format!(
+        "`{id}` has remained in the stack `{stack}` of CloudFormation, and {consequence}; `cdkdctl release` may then be refused"
+    ))
+}
+
+/// Whether CloudFormation can neither import a new resource nor make it a second time.
+fn cannot_go_back(type_name: &str, properties: &Value) -> bool {
+    let can_coexist = facts(type_name).coexists_without.is_some_and(|name| properties.get(name).is_none());
+    has_to_remain(type_name, "", properties) && !can_coexist
 }
 
 /// Warns of remaining resources that have just got another logical id or another stack. CloudFormation cannot follow them.

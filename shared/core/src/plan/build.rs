@@ -107,7 +107,7 @@ pub fn build_restoring(
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(super::update_route::warnings(&step));
                 warnings.extend(super::rotation::warning_about_new_value(&step));
-                warnings.extend(super::adopt::warning_of_replacement(&step));
+                warnings.extend(super::adopt::warning_about_release(&step, record));
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,

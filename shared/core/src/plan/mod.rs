@@ -63,7 +63,7 @@ pub use parts::deleted_with_parent;
 pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
 pub use planned_values::{PlannedResources, has_to_be_read};
 pub use recorded::{Recorded, RecordedSoFar, unread_attributes};
-pub use releasable::{check_current_imports, check_releasable};
+pub use releasable::{check_current_imports, check_drawn_names, check_releasable};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, check_new_stack_id, copied_policies,
     protected_resources, release,

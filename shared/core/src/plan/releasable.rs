@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use super::release::{Deployed, HandBack};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::references::extract::digest;
@@ -12,8 +13,10 @@ use crate::references::holds;
 use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
 use crate::secrets::attribute_store;
+use crate::secrets::placeholders::lift;
 use crate::state::tree::{id, key_of};
-use crate::state::{Deploy, Provenance, Record, Remnant};
+use crate::state::{Deploy, Provenance, Record, Remnant, ResourceState};
+use crate::template::drawn_names::{self, DrawnName, Source};
 use crate::{json, schema};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
@@ -92,6 +95,52 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
     let message =
         format!("{key} cannot go back to CloudFormation, because it has an earlier value of `{name}`");
     Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first"))
+}
+
+/// Refuses a release in which a handler would be asked again for a value that [names another resource](drawn_names).
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_drawn_names(stacks: &[(&HandBack, Record)]) -> Result<()> {
+    let deployed: Vec<Deployed> =
+        stacks.iter().map(|(plan, _)| Deployed::of_template(&plan.template).unwrap_or_default()).collect();
+    let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
+    let templates = names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
+
+    // This returns a resource, and whether CloudFormation makes it anew.
+    let find = |stack: &str, logical_id: &str| {
+        let (plan, record) = stacks.iter().find(|(plan, _)| plan.key.stack.as_str() == stack)?;
+        Some((record.view(logical_id)?, plan.anew.iter().any(|(anew, _)| anew == logical_id)))
+    };
+    let stays = |stack: &str, logical_id: &str| find(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
+
+    let mut errors = Vec::new();
+    for name in drawn_names::find(&templates, &stays) {
+        if let Some((state, true)) = find(&name.source.stack, &name.source.logical_id) {
+            errors.extend(refusal_of_drawn_name(&name, state));
+        }
+    }
+    Error::all(errors)
+}
+
+/// Returns `None` if the handler has only repeated one of its properties.
+fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Error> {
+    let DrawnName { source: Source { stack, logical_id, attribute }, user, property } = name;
+    let (expression, value) = match attribute {
+        Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
+        None => (logical_id.clone(), Some(state.physical_id().into())),
+    };
+    let value = value.filter(|value| lift(value, None).secrets().is_empty());
+    if value.as_ref().is_some_and(|value| json::strings(state.properties()).any(|text| value == text)) {
+        return None;
+    }
+
+    let message = format!(
+        "CloudFormation would ask the handler of `{logical_id}` of {stack} again, and another value for {property} would replace `{user}`"
+    );
+    let literal = value.map_or_else(|| "the present value".to_owned(), |value| value.to_string());
+    let hint = format!("write {literal} into the app in the place of `{expression}`, and deploy that first");
+    Some(Error::new(Code::CannotRelease, message).hint(hint))
 }
 
 /// Returns a create-only property that CloudFormation would import as a reference to an attribute store, and then take for changed.

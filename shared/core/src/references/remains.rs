@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::extract::digest;
 use crate::error::{Code, Error, Result};
+use crate::resource_types::facts;
 use crate::schema;
 use crate::state::{Record, ResourceState};
 use crate::template::cloudformation_only::TRANSFORM;
@@ -45,6 +46,13 @@ impl<'a> Address<'a> {
             |(name, value): (&String, &Value)| Some((name.strip_prefix(&prefix)?.to_owned(), value.clone()));
         outputs.iter().filter_map(own).collect()
     }
+}
+
+/// Whether a resource remains only because it [names others](crate::template::drawn_names). It leaves its stack before it changes,
+/// because CloudFormation could neither give secrets to its handler nor keep those of the response.
+pub fn remains_until_changed(state: &ResourceState) -> bool {
+    let type_name = state.resource_type();
+    Address::of(state).is_some() && schema::is_custom(type_name) && !facts(type_name).is_created_once
 }
 
 fn prefix_of_outputs(logical_id: &str) -> String {

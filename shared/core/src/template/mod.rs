@@ -28,6 +28,7 @@ mod check;
 pub mod cloudformation_only;
 mod computed;
 mod conditions;
+pub mod drawn_names;
 mod evaluate;
 pub mod for_cloudformation;
 mod graph;
