@@ -224,8 +224,7 @@ fn a_release_whose_last_step_fails_takes_no_permissions_away() {
         "OfFirst": policy("First"), "OfSecond": policy("Second"),
     });
     world.deploy(Stack::with(name, &resources));
-    // The first one imports the roles.
-    interrupt(&world, FaultRule::on("cloudformation", "ExecuteChangeSet").nth(2), &[name, "--yes"]);
+    interrupt(&world, FaultRule::on("cloudformation", "UpdateStack"), &[name, "--yes"]);
 
     let second = ("RoleName", "release-second");
     // Until CloudFormation has created the policies, copies stand in for them.
@@ -269,7 +268,7 @@ fn a_release_that_was_interrupted_goes_on_and_takes_producers_first() {
     let policy = api.query(Query::CloudFormation, "GetStackPolicy", &[("StackName", "ReleaseP")]).unwrap();
     assert!(policy.get("StackPolicyBody").unwrap().contains("Deny"));
     // Everything is imported, and cdkd has forgotten the stacks.
-    interrupt(&world, change_set(), &both);
+    interrupt(&world, FaultRule::on("cloudformation", "UpdateStack"), &both);
     world.check_not_on_record("ReleaseP");
     assert_eq!(status(api, "ReleaseP").as_deref(), Some("IMPORT_COMPLETE"));
 

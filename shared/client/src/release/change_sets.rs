@@ -14,11 +14,12 @@ use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
 /// What a stack has besides its template.
+#[derive(Clone)]
 pub(super) struct Settings {
     pub parameters: Vec<Parameter>,
     pub tags: Option<Vec<Tag>>,
     /// Without them, the stack keeps its topics.
-    topics: Option<Vec<String>>,
+    pub topics: Option<Vec<String>>,
 }
 
 impl Settings {

@@ -1,11 +1,12 @@
 //! The last step of a release: a stack that has imported its resources gets the template of the app.
 
+use aws_sdk_cloudformation::types::{ChangeAction, ResourceChange};
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::plan::{self, Deployed, InlinePolicy};
 use serde_json::{Value, json};
 
 use super::change_sets::{Settings, change_set_name, refuse_replacements};
-use super::stack::status;
+use super::stack::{capabilities, status};
 use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
@@ -70,13 +71,31 @@ impl ReleasedStack<'_> {
         policies: &[InlinePolicy],
     ) -> Result<()> {
         let change_set = &change_set_name();
-        let changes = self.change_set(change_set, template, settings).await?;
+        let changes = self.change_set(change_set, template, settings.clone()).await?;
+        self.discard(change_set).await?;
         refuse_replacements(self, &changes)?;
+
+        // A change set cannot know the values of new resources, and takes no stack policy. All that leaves is retained, or is a
+        // placeholder of cdkd.
+        let leaving = changes.iter().filter(|change| change.action() == Some(&ChangeAction::Remove));
+        let leaving: Vec<&str> = leaving.filter_map(ResourceChange::logical_resource_id).collect();
+        let (body, url) = self.body(template).await?;
+        let update = self
+            .api
+            .update_stack()
+            .stack_name(&self.name)
+            .set_template_body(body)
+            .set_template_url(url)
+            .set_parameters(Some(settings.parameters))
+            .set_tags(settings.tags)
+            .set_notification_arns(settings.topics)
+            .set_capabilities(Some(capabilities()))
+            .stack_policy_during_update_body(stack_policy::deleting_only(&leaving))
+            // A rollback would delete what the update has created. Among this are policies that have taken the places of others.
+            .disable_rollback(true);
+
         self.set_aside(policies).await?;
-        // A rollback would delete what the update has created. Among this are policies that have taken the places of others. Nor does
-        // CloudFormation replace a resource then.
-        let execute = self.api.execute_change_set().stack_name(&self.name).change_set_name(change_set);
-        let executed = execute.disable_rollback(true).send().await;
+        let executed = update.send().await;
         executed.map_err(|error| Error::of_sdk(&error, &format!("give {self} its template")))?;
         let found = self.wait_until_idle().await?;
         let reached = found.as_ref().map(status).unwrap_or_default();

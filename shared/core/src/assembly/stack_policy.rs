@@ -22,13 +22,19 @@ const MODIFY: &str = "Update:Modify";
 
 /// Returns the policy for the update that undoes an adoption. It may delete only the secret of the probes, if the template has that.
 pub fn for_undo(adopting: &Value) -> String {
-    if probes::secret_name(adopting).is_none() {
+    deleting_only(probes::secret_name(adopting).map(|_| probes::SECRET).as_slice())
+}
+
+/// Returns the policy that allows changes in place, no replacement, and the deletes of only these resources.
+pub fn deleting_only(logical_ids: &[&str]) -> String {
+    if logical_ids.is_empty() {
         return ONLY_MODIFY.to_owned();
     }
-    let secret = format!("LogicalResourceId/{}", probes::SECRET);
+
+    let resources: Vec<String> = logical_ids.iter().map(|id| format!("LogicalResourceId/{id}")).collect();
     let statements = json!([
         { "Effect": "Allow", "Action": MODIFY, "Principal": "*", "Resource": "*" },
-        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": secret },
+        { "Effect": "Allow", "Action": "Update:Delete", "Principal": "*", "Resource": resources },
     ]);
     json!({ "Statement": statements }).to_string()
 }

@@ -152,7 +152,8 @@ pub fn answer(account: &Account, form: &Form, is_of_function: bool) -> Result<Va
         }
         "UpdateStack" => {
             let request = request(form, name, found)?;
-            if request.template == stack?.template {
+            let stack = stack?;
+            if request.template == stack.template && stack.status != "UPDATE_FAILED" {
                 return Err(invalid("No updates are to be performed."));
             }
             deploy(stacks, &request)
