@@ -38,10 +38,7 @@ impl ReleasedStack<'_> {
         if !resources.is_empty() {
             self.import(&template, &resources).await?;
         }
-        let protected = plan::protected_resources(&template);
-        if !protected.is_empty() {
-            self.set_policy(&stack_policy::protecting(&protected)).await?;
-        }
+        self.set_policy(&plan::policy_after_release(&template)?).await?;
         for unused in &deployed.unused {
             let unused = self.client.released(&self.region, unused);
             if unused.wait_until_idle().await?.is_some() {

@@ -2,6 +2,7 @@
 //!
 //! Source: AWS CloudFormation User Guide, "Prevent updates to stack resources". A policy denies all that it does not allow.
 
+use indexmap::IndexSet;
 use serde_json::{Value, json};
 
 use super::glob::glob_matches;
@@ -17,6 +18,9 @@ pub const ALLOW_ALL: &str =
 /// Lets an update change resources, also their metadata, but neither replace nor delete them.
 pub const ONLY_MODIFY: &str =
     r#"{"Statement":[{"Effect":"Allow","Action":"Update:Modify","Principal":"*","Resource":"*"}]}"#;
+
+/// How many characters a policy may have (AWS CloudFormation API Reference, `SetStackPolicy`).
+pub const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
@@ -53,9 +57,34 @@ pub fn protected(policy: &str, template: &Value) -> Vec<String> {
     denied(policy, template, &["Update:Replace", "Update:Delete"])
 }
 
-/// Returns the policy that keeps these resources from being replaced or deleted, and allows all else.
-pub fn protecting(logical_ids: &[&str]) -> String {
-    let resources: Vec<String> = logical_ids.iter().map(|id| format!("LogicalResourceId/{id}")).collect();
+/// Returns the policy that keeps these resources from being replaced or deleted, and allows all else. If their ids do not fit,
+/// it has the longest beginnings of them that do, and that none of the `others` has. Returns `None` if there are no such.
+pub fn protecting(protected: &[&str], others: &[&str]) -> Option<String> {
+    let shared_length =
+        |id: &str, other: &str| id.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
+    let needed_length =
+        |id: &&str| others.iter().map(|other| shared_length(id, other) + 1).max().unwrap_or(0);
+    let needed_lengths: Vec<usize> = protected.iter().map(needed_length).collect();
+    let longest = protected.iter().map(|id| id.len()).max().unwrap_or(0);
+
+    for length in (0..=longest).rev() {
+        let mut patterns = IndexSet::new();
+        for (id, needed) in protected.iter().zip(&needed_lengths) {
+            patterns.insert(match id.get(..length.max(*needed)) {
+                Some(beginning) if beginning != *id => format!("LogicalResourceId/{beginning}*"),
+                _ => format!("LogicalResourceId/{id}"),
+            });
+        }
+
+        let policy = denying_loss(&patterns);
+        if policy.len() <= LONGEST_POLICY {
+            return Some(policy);
+        }
+    }
+    None
+}
+
+fn denying_loss(resources: &IndexSet<String>) -> String {
     let policy = json!({ "Statement": [
         { "Effect": "Allow", "Action": "Update:*", "Principal": "*", "Resource": "*" },
         { "Effect": "Deny", "Action": ["Update:Replace", "Update:Delete"], "Principal": "*", "Resource": resources },
@@ -150,5 +179,21 @@ mod tests {
             .add_to(&mut adopting);
         assert_eq!(of_owner(DENY_ALL, &adopting), ONLY_MODIFY);
         assert_eq!(of_owner(DENY_ALL, &template()), DENY_ALL);
+    }
+
+    #[test]
+    fn a_policy_for_hundreds_of_resources_fits_and_protects_no_others() {
+        let ids: Vec<String> =
+            (0..500).map(|number| format!("Service{number}OrdersTableWithReplicas0A1B2C3D")).collect();
+        let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+        let resources: serde_json::Map<_, _> =
+            ids.iter().map(|id| ((*id).to_owned(), json!({ "Type": "T" }))).collect();
+
+        for count in [1, 330, 500] {
+            let (wanted, others) = ids.split_at(count);
+            let policy = protecting(wanted, others).unwrap();
+            assert!(policy.len() <= LONGEST_POLICY);
+            assert_eq!(protected(&policy, &json!({ "Resources": resources })), wanted);
+        }
     }
 }

@@ -30,6 +30,7 @@ mod recorded;
 pub(crate) mod regional_exports;
 mod releasable;
 mod release;
+mod release_limits;
 mod removed;
 mod replacement;
 pub mod restoration;
@@ -66,7 +67,7 @@ pub use recorded::{Recorded, RecordedSoFar, unread_attributes};
 pub use releasable::{check_current_imports, check_drawn_names, check_releasable};
 pub use release::{
     Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource, check_new_stack_id, copied_policies,
-    protected_resources, release,
+    policy_after_release, release,
 };
 pub use removed::{Exposure, fingerprints};
 pub use replacement::{

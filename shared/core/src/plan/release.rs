@@ -16,6 +16,8 @@ use serde_json::{Map, Value, json};
 
 use super::order::dependencies_first;
 use super::releasable::check_releasable;
+use super::release_limits::{check_length, is_large, pack, unpack};
+use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, RecordKey};
 use crate::provider::single_resource_stack::{
@@ -133,10 +135,26 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
 /// The metadata of the template for the import that has the logical ids of the protected resources.
 const PROTECTED: &str = "cdkd:protected";
 
-/// Returns the resources of a template for an import that a stack policy has to protect. A policy may name no others.
-pub fn protected_resources(template: &Value) -> Vec<&str> {
-    let protected = template["Metadata"][PROTECTED].as_array().into_iter().flatten();
-    protected.filter_map(Value::as_str).filter(|id| template["Resources"].get(id).is_some()).collect()
+/// Returns the stack policy for a stack that has imported all of its resources with this template.
+///
+/// # Errors
+/// Returns `CannotRelease` if no policy is short enough.
+pub fn policy_after_release(template: &Value) -> Result<String> {
+    let listed: BTreeSet<&str> = json::strings(&template["Metadata"][PROTECTED]).collect();
+    // A policy may name only resources that the stack has.
+    let ids = template["Resources"].as_object().into_iter().flat_map(Map::keys).map(String::as_str);
+    let (protected, others): (Vec<&str>, Vec<&str>) = ids.partition(|id| listed.contains(id));
+    if protected.is_empty() {
+        return Ok(ALLOW_ALL.to_owned());
+    }
+
+    protecting(&protected, &others).ok_or_else(|| {
+        let count = protected.len();
+        let message = format!(
+            "no stack policy of {LONGEST_POLICY} characters can name the {count} protected resources"
+        );
+        Error::new(Code::CannotRelease, message).hint("move some of them to another stack first")
+    })
 }
 
 /// Returns the inline policies of a resource.
@@ -396,7 +414,26 @@ fn hand_back(
     if !protected.is_empty() {
         template["Metadata"][PROTECTED] = json!(protected);
     }
+
+    if is_large(&template) {
+        template["Metadata"][DEPLOYED] = pack(&template["Metadata"][DEPLOYED]);
+    }
+    check_limits(key, record, &template, &deployed)?;
     Ok(HandBack { key: key.clone(), name, template, imported, anew })
+}
+
+/// Refuses a release whose later steps CloudFormation would refuse for their size, when cdkd has forgotten the stack.
+fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
+    let mut complete = template.clone();
+    for (logical_id, state) in record.resources() {
+        if state.stack().is_some() || state.resource_type() == NESTED {
+            complete["Resources"][logical_id] = definition(state);
+        }
+    }
+
+    check_length(key, &complete)?;
+    check_length(key, &deployed.template_after(&complete))?;
+    policy_after_release(&complete).map(drop)
 }
 
 /// Returns the other stacks from which a stack and its nested stacks read.
@@ -422,7 +459,7 @@ fn needs(root: &RecordKey, records: &BTreeMap<String, Record>) -> Result<Vec<Rec
 impl Deployed {
     /// Returns what was deployed, from the template of an import. Returns `None` for any other template.
     pub fn of_template(template: &Value) -> Option<Self> {
-        serde_json::from_value(template.get("Metadata")?.get(DEPLOYED)?.clone()).ok()
+        serde_json::from_value(unpack(template.get("Metadata")?.get(DEPLOYED)?)?).ok()
     }
 
     /// Returns the names of the nested stacks.
@@ -462,7 +499,9 @@ impl Deployed {
             template["Resources"][resource.logical_id.as_str()]["Properties"]["TemplateURL"] = url.clone();
         }
         if !self.policies.is_empty() {
-            template["Metadata"][COPIES] = json!(self.policies);
+            // The names suffice to delete the copies.
+            let named = |policy: &InlinePolicy| json!(InlinePolicy { document: json!({}), ..policy.clone() });
+            template["Metadata"][COPIES] = self.policies.iter().map(named).collect();
         }
         template
     }
@@ -556,6 +595,21 @@ mod tests {
     }
 
     #[test]
+    fn a_large_template_fits_beside_its_resources_or_is_refused_at_once() {
+        let plan_with = |length: usize| {
+            let properties = json!({ "Value": "x".repeat(length) });
+            let template = json!({ "Resources": { "P": { "Properties": properties } } });
+            (plan(&[("P", "AWS::SSM::Parameter", "p", properties)], &template), template)
+        };
+
+        let (planned, template) = plan_with(900_000);
+        let of_import = planned.unwrap().template;
+        assert!(of_import.to_string().len() < 1_000_000);
+        assert!(Deployed::of_template(&of_import).unwrap().template == template);
+        assert_eq!(plan_with(1_000_000).0.err().map(|error| error.code()), Some(Code::CannotRelease));
+    }
+
+    #[test]
     fn what_cannot_exist_twice_stays_with_cdkd() {
         for (type_name, properties, is_possible) in [
             ("AWS::EC2::NetworkAclEntry", json!({"RuleNumber": 1}), false),
@@ -595,7 +649,7 @@ mod tests {
             policies.iter().map(|policy| format!("{} {} {}", policy.of, policy.owner, policy.name)).collect();
         assert_eq!(told, ["Role r p"]);
         let after = Deployed::of_template(&of_import).unwrap().template_after(&of_import);
-        assert_eq!(copied_policies(&after), policies);
+        assert_eq!(copied_policies(&after), [InlinePolicy { document: json!({}), ..policies[0].clone() }]);
         let queue = json!({
             "Type": "AWS::SQS::Queue", "DeletionPolicy": "Retain", "Properties": {"DelaySeconds": 5},
             "Metadata": {"cdkd:imported": true},

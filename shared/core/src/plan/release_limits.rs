@@ -1,0 +1,53 @@
+//! Keeps the documents of a release within the limits of CloudFormation.
+//!
+//! Source: AWS CloudFormation User Guide, "Quotas".
+
+use std::io::Read;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use flate2::Compression;
+use flate2::read::{DeflateDecoder, DeflateEncoder};
+use serde_json::Value;
+
+use crate::error::{Code, Error, Result};
+use crate::name::RecordKey;
+use crate::template::for_cloudformation::in_ascii;
+
+/// How many bytes a template may have.
+const LONGEST_TEMPLATE: usize = 1_000_000;
+
+/// Whether a template should be [packed](pack). It may still get the content of a proxy stack.
+pub fn is_large(template: &Value) -> bool {
+    in_ascii(template).len() > LONGEST_TEMPLATE / 2
+}
+
+/// Returns a value as a compressed text.
+pub fn pack(value: &Value) -> Value {
+    let mut packed = Vec::new();
+    match DeflateEncoder::new(value.to_string().as_bytes(), Compression::default()).read_to_end(&mut packed) {
+        Ok(_) => STANDARD.encode(packed).into(),
+        Err(_) => value.clone(),
+    }
+}
+
+/// Returns the value that [`pack`] has got. One that is no text stays as it is.
+pub fn unpack(value: &Value) -> Option<Value> {
+    let Some(text) = value.as_str() else { return Some(value.clone()) };
+
+    let mut bytes = Vec::new();
+    DeflateDecoder::new(STANDARD.decode(text).ok()?.as_slice()).read_to_end(&mut bytes).ok()?;
+    serde_json::from_slice(&bytes).ok()
+}
+
+/// Refuses a template that CloudFormation would not take.
+pub fn check_length(key: &RecordKey, template: &Value) -> Result<()> {
+    let length = in_ascii(template).len();
+    if length <= LONGEST_TEMPLATE {
+        return Ok(());
+    }
+
+    let message =
+        format!("{key} needs a template of {length} bytes, and CloudFormation takes {LONGEST_TEMPLATE}");
+    Err(Error::new(Code::CannotRelease, message).hint("move some of its resources to another stack first"))
+}
