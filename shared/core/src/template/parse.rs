@@ -205,11 +205,13 @@ impl Reader {
                 self.add_unsupported(&format!("`{name}`"), &at);
                 continue;
             }
-            // CloudFormation is less strict with the names of conditions (cfn-lint issue 4007).
+            // CloudFormation takes punctuation in the names of conditions (cfn-lint issue 4007), also colons.
             let is_condition = at.path.first().is_some_and(|section| section == "Conditions");
-            let is_allowed = |c: char| c.is_ascii_alphanumeric() || is_condition && ['_', '-'].contains(&c);
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || is_condition && c.is_ascii_punctuation();
             if name.is_empty() || name.len() > 255 || !name.chars().all(is_allowed) {
-                let message = format!("the name `{name}` must consist of 1 to 255 letters and digits");
+                let allowed =
+                    if is_condition { "letters, digits and punctuation marks" } else { "letters and digits" };
+                let message = format!("the name `{name}` must consist of 1 to 255 {allowed}");
                 self.add_error(message, &at);
                 continue;
             }
@@ -506,5 +508,18 @@ mod tests {
         let error = Template::parse(document.to_string().as_bytes(), "Web").unwrap_err();
         assert_eq!(error.details()["errors"].as_array().unwrap().len(), 2);
         assert_eq!(error.hint_text(), Some("did you mean `Resources`?"));
+    }
+
+    #[test]
+    fn only_the_name_of_a_condition_may_have_punctuation() {
+        for name in ["Stage::IsProd", "is-prod_1", "Eu&Prod", "stage.prod"] {
+            let document = json!({"Conditions": {name: {"Fn::Equals": [1, 2]}}});
+            let template = Template::parse(document.to_string().as_bytes(), "Web").unwrap();
+            assert!(template.conditions.contains_key(name));
+
+            let document = json!({"Outputs": {name: {"Value": 1}}});
+            let error = Template::parse(document.to_string().as_bytes(), "Web").unwrap_err();
+            assert_eq!(error.code(), Code::InvalidTemplate);
+        }
     }
 }
