@@ -56,6 +56,37 @@ pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
     }
 }
 
+/// Replaces each comma after the last item of a list or an object by a space, so that all else keeps its line and column.
+pub(crate) fn without_trailing_commas(mut document: Vec<u8>) -> Vec<u8> {
+    let mut in_string = false;
+    let mut escaped = false;
+    let mut follows_value = false;
+    let mut last_comma: Option<&mut u8> = None;
+
+    for byte in &mut document {
+        let current = *byte;
+        match current {
+            _ if escaped => escaped = false,
+            b'\\' if in_string => escaped = true,
+            _ if in_string => in_string = current != b'"',
+            _ if current.is_ascii_whitespace() => {}
+            b',' if follows_value => {
+                last_comma = Some(byte);
+                follows_value = false;
+            }
+            _ => {
+                if let (Some(comma), b']' | b'}') = (last_comma.take(), current) {
+                    *comma = b' ';
+                }
+                in_string = current == b'"';
+                follows_value = !b"[{:,".contains(&current);
+            }
+        }
+    }
+
+    document
+}
+
 /// Builds the sentence that says that something is nested too deep.
 pub fn too_deep(subject: &str) -> String {
     format!("{subject} is nested deeper than {MAX_DEPTH} levels, which is the limit")

@@ -6,15 +6,15 @@ use serde_json::{Map, Value, json};
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Tag};
 
 use crate::error::{Code, Error, Result};
-use crate::json::{MAX_DEPTH, too_deep};
+use crate::json::{MAX_DEPTH, too_deep, without_trailing_commas};
 
-/// Returns a template as JSON. One that begins as JSON does keeps its bytes.
+/// Returns a template as JSON. One that begins as JSON does keeps its bytes, except for trailing commas, which CloudFormation allows.
 ///
 /// # Errors
 /// Returns `InvalidTemplate` with the line. The message quotes nothing, because a template may contain a secret.
 pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
     if template.trim_ascii_start().first().is_none_or(|first| b"{[".contains(first)) {
-        return Ok(template);
+        return Ok(without_trailing_commas(template));
     }
     let text = String::from_utf8(template)
         .map_err(|_| Error::new(Code::InvalidTemplate, "the template is neither in UTF-8 nor in UTF-16"))?;
@@ -142,5 +142,15 @@ mod tests {
             assert!(message.contains(what) && !message.contains("hunter2"), "{message}");
         }
         assert!(read(&format!("A: {}", "[".repeat(100))).is_err());
+    }
+
+    #[test]
+    fn json_may_have_trailing_commas() {
+        assert_eq!(read("{\"A\": [1, [\"b\",], {},\r\n\t], }").unwrap(), json!({"A": [1, ["b"], {}]}));
+        assert_eq!(read(r#"{"A,}": "\",]\\",}"#).unwrap(), json!({"A,}": "\",]\\"}));
+
+        for kept in ["[1, 2]", "[,]", "[1,,]", r#"{"A":,}"#, "[1,"] {
+            assert_eq!(to_json(kept.into()).unwrap(), kept.as_bytes());
+        }
     }
 }
