@@ -88,8 +88,15 @@ pub(super) fn totals(plans: &[StackView]) -> String {
         count => phrases.push(format!("{count} settings to change")),
     }
     if phrases.is_empty() {
-        let has_changes = plans.iter().any(|plan| plan.changes);
-        return if has_changes { "only outputs or exports change" } else { "nothing to change" }.to_owned();
+        let has_outputs = |plan: &StackView| !plan.outputs.is_empty() || !plan.exports.is_empty();
+        let words = if !plans.iter().any(|plan| plan.changes) {
+            "nothing to change"
+        } else if plans.iter().any(has_outputs) {
+            "only outputs or exports change"
+        } else {
+            "only the state record changes"
+        };
+        return words.to_owned();
     }
     let unchanged: usize = plans.iter().map(|plan| plan.unchanged).sum();
     phrases.extend((unchanged > 0).then(|| format!("{unchanged} unchanged")));

@@ -662,3 +662,20 @@ fn a_name_is_qualified_only_if_it_means_one_resource() {
     let names = ["Dev/Api/Jobs", "Dead", "Jobs", "Web.Jobs"].map(str::to_owned);
     assert_eq!(qualified_names(&names, &stacks, &paths), ["Api.Jobs", "Api.Dead", "Jobs", "Web.Jobs"]);
 }
+
+#[test]
+fn a_new_stack_is_a_change_even_if_it_gets_no_resource() {
+    let config = deploy(Guards::default(), &["Api"]);
+    let template = json!({"Resources": {"CDKMetadata": {"Type": "AWS::CDK::Metadata"}}});
+    let views = |record: Record| {
+        let api = stack_with("Api", record, &template, Lookups::default());
+        plan(&config, vec![api]).views(&Surroundings::default())
+    };
+
+    let first = views(Record::new(&key("Api")));
+    assert!(first[0].changes);
+    assert!(crate::plan::show::text(&first).contains("only the state record changes"));
+
+    let second = views(record("Api", &json!({}), json!({})));
+    assert!(!second[0].changes);
+}

@@ -78,8 +78,11 @@ impl RunPlan<'_> {
                 shown.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
             }
             let mut view = show::view(stack.plan(), &shown);
-            // Even a stack without resources loses its record.
-            view.changes |= stack.reason().leaves();
+            // Even a stack without resources gets a record, or loses it.
+            let is_created = stack.deployment().is_some_and(|deployment| {
+                deployment.stack.record.is_new() && deployment.stack.stack.inputs.config.adopted.is_none()
+            });
+            view.changes |= is_created || stack.reason().leaves();
             view.needs_saved_plan &= view.changes || stack.plan().has_steps();
             view.warnings.extend(warnings_of(&stranded, stack.key()));
             view.warnings.extend(self.warnings_of_alarms(stack));
