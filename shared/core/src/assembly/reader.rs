@@ -57,8 +57,8 @@ enum Purpose {
     Manifest(String),
     /// It belongs to the selected stack with this label.
     Document(String),
-    /// It is a template of the selected stack with this label.
-    Template(String),
+    /// It is a template of the selected stack with this name and this label.
+    Template { name: String, label: String },
     /// It is the template of a stack that is not selected, but may export what a selected one imports.
     Candidate,
     /// It is the report of the policy validation, which the assembly does not have to contain.
@@ -146,9 +146,8 @@ impl AssemblyReader {
             return Err(Error::new(Code::InternalError, format!("`{path}` was supplied, but is not needed")));
         };
         let bytes = match (document, &purpose) {
-            (Some(bytes), Purpose::Template(stack)) => yaml::to_json(to_utf8(bytes)).map_err(|error| {
-                error.detail("path", path).place(&TemplateLocation::stack(stack.trim_matches('`')))
-            })?,
+            (Some(bytes), Purpose::Template { name, .. }) => yaml::to_json(to_utf8(bytes))
+                .map_err(|error| error.detail("path", path).place(&TemplateLocation::stack(name.as_str())))?,
             // If the stack is selected later, its template is read again and refused then.
             (Some(bytes), Purpose::Candidate) => match yaml::to_json(to_utf8(bytes)) {
                 Ok(template) => template,
@@ -157,7 +156,7 @@ impl AssemblyReader {
             (Some(bytes), _) => to_utf8(bytes),
             (None, Purpose::Candidate | Purpose::Report) => return self.go_on_without(path),
             (None, Purpose::Manifest(folder)) => return Err(manifest_missing(folder).detail("path", path)),
-            (None, Purpose::Document(stack) | Purpose::Template(stack)) => {
+            (None, Purpose::Document(stack) | Purpose::Template { label: stack, .. }) => {
                 return Err(document_missing(path, stack));
             }
         };
@@ -300,18 +299,20 @@ impl AssemblyReader {
             selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
         check_context(&stacks)?;
         for stack in stacks {
+            let name = &stack.artifact.name;
+            let as_template = Purpose::Template { name: name.clone(), label: stack.label() };
             let template = &stack.artifact.template;
             if !self.documents.contains_key(template) {
-                self.needed.insert(template.clone(), Purpose::Template(stack.label()));
+                self.needed.insert(template.clone(), as_template.clone());
             }
             let paths = stack.asset_manifests.iter().chain(&stack.artifact.metadata_file);
             for path in paths.filter(|path| !self.documents.contains_key(*path)) {
                 self.needed.insert(path.clone(), Purpose::Document(stack.label()));
             }
-            let place = TemplateLocation::stack(stack.label());
+            let place = TemplateLocation::stack(name.as_str());
             let included = self.include_files(stack).map_err(|error| error.place(&place))?;
             let nested = self.nested_templates(stack)?.1;
-            self.needed.extend(nested.into_iter().map(|path| (path, Purpose::Template(stack.label()))));
+            self.needed.extend(nested.into_iter().map(|path| (path, as_template.clone())));
             self.needed.extend(included.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
         }
         Ok(())
@@ -814,5 +815,23 @@ mod tests {
         let error = open(&lacking, request(&[])).unwrap_err();
         assert_eq!(error.code(), Code::InvalidAssembly);
         assert!(error.message().contains("x.json"), "{error}");
+    }
+
+    #[test]
+    fn an_error_in_a_template_or_an_included_file_has_the_bare_name_of_the_stack() {
+        let call = json!({"Name": "AWS::Include", "Parameters": {"Location": "s3://b/a.json"}});
+        let asset = json!({
+            "source": {"path": "a.json", "packaging": "file"},
+            "destinations": {"here": {"bucketName": "b", "objectKey": "a.json"}},
+        });
+        let including = with_assets(&json!({"a": asset}), &json!({}))
+            .with("t.json", &json!({"Resources": {"Fn::Transform": call}}))
+            .raw("a.json", b"[1]");
+        let malformed = including.clone().raw("t.json", b"A: b: c");
+
+        for source in [including, malformed] {
+            let error = open(&source, request(&[])).unwrap_err();
+            assert_eq!(error.where_().unwrap().stack.as_deref(), Some("S"), "{error}");
+        }
     }
 }
