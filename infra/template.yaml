@@ -660,7 +660,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:s3:::*/*"
                 Condition:
                   StringEquals: {s3:ResourceAccount: !Ref AWS::AccountId}
-              # The `TemplateURL` of a nested stack may name a bucket of any account that allows it, such as one of AWS.
+              # A `TemplateURL` or an `AWS::Include` may name a bucket of any account that allows it, such as one of AWS.
               - Sid: NestedTemplates
                 Effect: Allow
                 Action: [s3:GetObject, s3:GetObjectVersion]

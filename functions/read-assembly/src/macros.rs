@@ -1,4 +1,4 @@
-//! Replaces the templates with macros by what CloudFormation makes of them, and adds those of nested stacks that lie in S3.
+//! Replaces the templates with macros by what CloudFormation makes of them, and adds the nested templates and included files that lie in S3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,7 @@ use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::macros::KnownValues;
 use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::error::TemplateLocation;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::imported::Imported;
@@ -28,7 +29,7 @@ pub(crate) struct Expanded {
     parameters: BTreeMap<RecordKey, BoundParameters>,
     /// The names of the macros of the user.
     own: BTreeSet<String>,
-    /// Whether a template comes from S3.
+    /// Whether a template or a part of one comes from S3.
     has_downloads: bool,
     /// The stacks whose values are part of the addresses of such templates.
     producers: BTreeSet<RecordKey>,
@@ -58,7 +59,9 @@ pub(crate) async fn expand(
     input: &DeployInput,
 ) -> Result<Expanded> {
     let mut expanded = Expanded::default();
-    let is_incomplete = |stack: &SelectedStack| stack.has_macros() || stack.lacks_nested_templates();
+    let is_incomplete = |stack: &SelectedStack| {
+        stack.has_macros() || stack.lacks_nested_templates() || stack.lacks_included_files()
+    };
     let stacks =
         selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && is_incomplete(stack));
     let all =
@@ -109,8 +112,15 @@ async fn expand_stack(
     let mut expanded = Expanded::default();
     let mut reads = Reads::default();
     let mut imported = Imported::default();
+    let mut included_files = BTreeMap::new();
     loop {
-        let known = KnownValues { parameters: &bound, lookups, reads: &reads, imports: &imported };
+        let known = KnownValues {
+            parameters: &bound,
+            lookups,
+            reads: &reads,
+            imports: &imported,
+            included_files: &included_files,
+        };
         let next = service.evaluate(&key.region, lookups, || stack.missing_templates(known, allowed)).await?;
         if next.is_empty() {
             return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), ..expanded });
@@ -131,6 +141,17 @@ async fn expand_stack(
             expanded.has_downloads = true;
             stack.set_downloaded(path, url, template)?;
         }
+
+        for (uri, url) in next.files_to_include {
+            let file = Box::pin(templates::download(invocation, first, &key, &url)).await;
+            let file = file.map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+            included_files.insert(uri, file);
+            expanded.has_downloads = true;
+        }
+        for (path, template) in next.completed {
+            stack.set_expanded(&path, template)?;
+        }
+
         if !next.reads.is_empty() {
             reads.extend(next.reads);
             imported = Box::pin(import(invocation, run, input, &key, &reads)).await?;

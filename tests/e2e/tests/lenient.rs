@@ -166,6 +166,42 @@ fn a_nested_template_in_s3_is_read_once_for_a_plan_and_kept_by_the_revision() {
 }
 
 #[test]
+fn files_that_a_template_includes_from_a_bucket_are_read_once_for_a_plan() {
+    let world = world();
+    let api = world.aws.api();
+    api.create_bucket("included-parts").unwrap();
+    let publish = |key: &str, text: &str| {
+        api.put_object("included-parts", key, text.as_bytes()).unwrap();
+    };
+    let value = || api.parameter("/included").unwrap().unwrap()["Value"].clone();
+
+    let include = |key: &str| {
+        let location = json!({ "Fn::Sub": format!("s3://${{Parts}}/{key}") });
+        json!({ "Name": "AWS::Include", "Parameters": { "Location": location } })
+    };
+    let properties = json!({ "Name": "/included", "Type": "String", "Fn::Transform": include("value") });
+    let template = json!({
+        "Transform": include("sections"),
+        "Parameters": { "Parts": { "Type": "String", "Default": "included-parts" } },
+        "Resources": { "Note": { "Type": "AWS::SSM::Parameter", "Properties": properties } },
+    });
+    let app = || Stack::new("Including", &template);
+
+    publish("sections", "Mappings: {Words: {For: {Plan: planned}}}");
+    says(&world.try_deploy(app()).refused("InvalidTemplate"), &["s3://included-parts/value"]);
+
+    publish("value", r#"{"Value": {"Fn::FindInMap": ["Words", "For", "Plan"]}}"#);
+    let plan = world.deploy_with(app(), json!({ "options": { "dryRun": true } })).output();
+    publish("value", "Value: later");
+    world.run("cdkd-deploy", &json!({ "planId": plan["planId"] })).output();
+    assert_eq!(value(), "planned");
+
+    world.deploy(app());
+    assert_eq!(value(), "later");
+    world.destroy("Including");
+}
+
+#[test]
 fn the_address_of_a_nested_template_may_import_its_bucket() {
     let world = world();
     let api = world.aws.api();

@@ -39,7 +39,7 @@ pub(super) async fn once(
     Ok(kept.template.into_bytes())
 }
 
-/// Returns the template of a nested stack of `key` from S3. `first` is this run, or the one that has made its plan.
+/// Returns a nested template or an included file of `key` from S3. `first` is this run, or the one that has made its plan.
 ///
 /// # Errors
 /// Returns `InvalidTemplate` if the object cannot be read.
@@ -68,15 +68,15 @@ async fn read(invocation: &Invocation, url: &TemplateUrl, region: Region) -> Res
     if let Some(actual) = actual.filter(|actual| *actual != region) {
         response = get(&actual).await;
     }
-    let doing = format!("read the template `{url}` of a nested stack");
+    let doing = format!("read the template `{url}`");
     let object = response.map_err(|error| {
         let error = Failure::of(&error).into_error(&doing);
         if error.kind() == Kind::Retryable {
             return error;
         }
-        error.with_code(Code::InvalidTemplate).hint(
-            "check the `TemplateURL`, and that the bucket lets the role of `cdkd-read-assembly` read it",
-        )
+        error
+            .with_code(Code::InvalidTemplate)
+            .hint("check the address, and that the bucket lets the role of `cdkd-read-assembly` read it")
     })?;
     if object.content_length.is_some_and(|length| length > LONGEST) {
         return Err(Error::new(Code::InvalidTemplate, format!("the template `{url}` is longer than 1 MB")));

@@ -1,112 +1,202 @@
 //! Files that templates include with the macro `AWS::Include`, such as the definition of an API.
 //!
-//! CDK publishes such a file as an asset, so cdkd reads it from the assembly and never from its URL. Functions in the file are
-//! evaluated like those of the template.
+//! A file that is an asset of the app is read from the assembly, because it may not be published yet. Any other is read from S3 once
+//! the parameters have their values. Functions in a file are evaluated like those of the template.
 //!
 //! Sources: AWS CloudFormation Template Reference, "`AWS::Include` transform". That the file wins over keys beside the macro, and that
 //! it comes after them, is recorded in the tests of `LocalStack` (`test_change_set_fn_transform`) and in floci pull request 2886. Files may have
 //! anchors and numbers as keys, unlike templates (serverless-application-model issues 94 and 228).
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
 use super::asset_manifest::AssetManifest;
 use super::nested::file_published_at;
+use super::template_url::TemplateUrl;
 use crate::error::{Code, Error, Result};
+use crate::json::listed;
 
-const MACRO: &str = "Fn::Transform";
+const FUNCTION: &str = "Fn::Transform";
+const SECTION: &str = "Transform";
 const NAME: &str = "AWS::Include";
+/// The field in which a call keeps its file until the other files of its list have been read, because their order matters.
+const CONTENT: &str = "cdkd:content";
+
+type Object = Map<String, Value>;
+/// Returns the file at a location, or `None` if it is not at hand.
+type ReadFile<'a> = dyn FnMut(&Value) -> Result<Option<Object>> + 'a;
 
 /// What became of a template that includes files.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Included {
-    /// The template with all files in their places.
+pub(super) enum Included<Files> {
+    /// The template with the files in their places.
     Template(Vec<u8>),
-    /// The canonical paths of files that have to be read first.
-    Missing(BTreeSet<String>),
+    /// The files that have to be read first.
+    Missing(Files),
 }
 
-/// Puts the files that a template includes in their places. Returns `None` if it includes none. `documents` has the files that
+/// Puts the assets that a template includes in their places. Returns `None` if it includes no file. `documents` has the files that
 /// were read, by their canonical paths.
 ///
 /// # Errors
-/// Returns `UnsupportedIntrinsic` for a file that is no asset of the app, and `InvalidTemplate` for one that is no object in JSON
-/// or YAML.
-pub(super) fn include(
+/// Returns `InvalidTemplate` for a file that is no object in JSON or YAML.
+pub(super) fn include_assets(
     template: &[u8],
     manifests: &[AssetManifest],
     documents: &IndexMap<String, Vec<u8>>,
-) -> Result<Option<Included>> {
-    if memchr::memmem::find(template, NAME.as_bytes()).is_none() {
-        return Ok(None);
-    }
+) -> Result<Option<Included<BTreeSet<String>>>> {
+    let Some(document) = parse_if_including(template) else { return Ok(None) };
+
+    let mut missing = BTreeSet::new();
+    let template = fill_template(document, &mut |location| {
+        let Some(path) = file_published_at(location, manifests) else { return Ok(None) };
+        let Some(file) = documents.get(&path) else {
+            missing.insert(path);
+            return Ok(None);
+        };
+        parse(file).map(Some).map_err(|why| unusable(&path, &format!("is not a JSON or YAML object: {why}")))
+    })?;
+
+    Ok(Some(if missing.is_empty() { Included::Template(template) } else { Included::Missing(missing) }))
+}
+
+/// Puts the objects of S3 that a template includes in their places. `downloads` has those that were read, by their URIs.
+/// `evaluate` returns the text of a location, if it is known.
+///
+/// # Errors
+/// Returns `UnsupportedIntrinsic` for a location that is not known, and `InvalidTemplate` for a wrong location or file.
+pub(super) fn include_downloads(
+    document: Object,
+    downloads: &BTreeMap<String, Vec<u8>>,
+    evaluate: impl Fn(&Value) -> Option<String>,
+) -> Result<Included<Vec<TemplateUrl>>> {
+    let mut missing = Vec::new();
+    let template = fill_template(document, &mut |location| {
+        let uri = evaluate(location).ok_or_else(|| unknown_location(location))?;
+        let Some(file) = downloads.get(&uri) else {
+            missing.push(TemplateUrl::from_s3_uri(&uri)?);
+            return Ok(None);
+        };
+
+        // The message of the parser could quote an object that was never meant for a template.
+        let content = parse(file)
+            .map_err(|_| unusable(&uri, "is not a JSON or YAML object, or has short forms such as `!Sub`"))?;
+        if has_includes(&content) {
+            return Err(unusable(&uri, "includes a file itself"));
+        }
+        Ok(Some(content))
+    })?;
+
+    Ok(if missing.is_empty() { Included::Template(template) } else { Included::Missing(missing) })
+}
+
+/// Returns a template as if the files that it still includes were empty.
+pub(super) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
+    let Some(document) = parse_if_including(template) else { return Cow::Borrowed(template) };
+    fill_template(document, &mut |_| Ok(Some(Object::new()))).map_or(Cow::Borrowed(template), Cow::Owned)
+}
+
+/// Parses a template if it includes a file.
+pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
+    memchr::memmem::find(template, NAME.as_bytes())?;
+
     // Whoever parses the template later reports what is wrong with it.
-    let Ok(mut template) = serde_json::from_slice::<Value>(template) else { return Ok(None) };
-    let mut files = Files { manifests, documents, missing: BTreeSet::new(), has_any: false };
-    files.fill(&mut template)?;
-    Ok(match files {
-        Files { has_any: false, .. } => None,
-        Files { missing, .. } if !missing.is_empty() => Some(Included::Missing(missing)),
-        _ => Some(Included::Template(template.to_string().into_bytes())),
-    })
+    serde_json::from_slice::<Object>(template).ok().filter(has_includes)
 }
 
-struct Files<'a> {
-    manifests: &'a [AssetManifest],
-    documents: &'a IndexMap<String, Vec<u8>>,
-    missing: BTreeSet<String>,
-    has_any: bool,
-}
-
-impl Files<'_> {
-    fn fill(&mut self, value: &mut Value) -> Result<()> {
+fn has_includes(document: &Object) -> bool {
+    fn has_call(value: &Value) -> bool {
         match value {
-            Value::Array(items) => items.iter_mut().try_for_each(|item| self.fill(item)),
-            Value::Object(fields) => {
-                fields.values_mut().try_for_each(|field| self.fill(field))?;
-                let calls = match fields.get(MACRO) {
-                    Some(Value::Array(calls)) => calls.clone(),
-                    Some(call) => vec![call.clone()],
-                    None => return Ok(()),
-                };
-                // Another macro stays in the template, so that the later check refuses it by name.
-                if !calls.iter().all(|call| call["Name"] == NAME) {
-                    return Ok(());
-                }
-                fields.shift_remove(MACRO);
-                for call in &calls {
-                    for (name, field) in self.read(&call["Parameters"]["Location"])? {
-                        fields.shift_remove(&name);
-                        fields.insert(name, field);
-                    }
-                }
-                Ok(())
-            }
-            _ => Ok(()),
+            Value::Array(items) => items.iter().any(has_call),
+            Value::Object(fields) => calls_only_include(fields) || fields.values().any(has_call),
+            _ => false,
         }
     }
 
-    /// Reads the file at a location. Returns nothing if it has to be supplied first.
-    fn read(&mut self, location: &Value) -> Result<Map<String, Value>> {
-        self.has_any = true;
-        let Some(path) = file_published_at(location, self.manifests) else {
-            let message = format!("`{NAME}` reads a file that is not an asset of the app: {location}");
-            return Err(Error::new(Code::UnsupportedIntrinsic, message).hint(
-                "add the file to the app with `new Asset(…)`, and use its `s3ObjectUrl` as the location",
-            ));
-        };
-        let Some(file) = self.documents.get(&path) else {
-            self.missing.insert(path);
-            return Ok(Map::new());
-        };
-        parse(file).map_err(|why| {
-            let message =
-                format!("the template includes `{path}`, which is not a JSON or YAML object: {why}");
-            Error::new(Code::InvalidTemplate, message)
-        })
+    calls(document, SECTION).iter().any(is_include)
+        || calls_only_include(document)
+        || document.values().any(has_call)
+}
+
+fn calls<'a>(fields: &'a Object, key: &str) -> &'a [Value] {
+    fields.get(key).map(listed).unwrap_or_default()
+}
+
+fn is_include(call: &Value) -> bool {
+    call["Name"] == NAME
+}
+
+/// Whether an object has an `Fn::Transform` without other macros. One with others stays, so that the later check refuses it.
+fn calls_only_include(fields: &Object) -> bool {
+    let all = calls(fields, FUNCTION);
+    !all.is_empty() && all.iter().all(is_include)
+}
+
+fn fill_template(document: Object, read: &mut ReadFile<'_>) -> Result<Vec<u8>> {
+    let mut template = Value::Object(document);
+    fill(&mut template, read)?;
+    if let Value::Object(sections) = &mut template {
+        replace_calls(sections, SECTION, read)?;
     }
+
+    Ok(template.to_string().into_bytes())
+}
+
+fn fill(value: &mut Value, read: &mut ReadFile<'_>) -> Result<()> {
+    match value {
+        Value::Array(items) => items.iter_mut().try_for_each(|item| fill(item, read)),
+        Value::Object(fields) => {
+            fields.values_mut().try_for_each(|field| fill(field, read))?;
+            if calls_only_include(fields) { replace_calls(fields, FUNCTION, read) } else { Ok(()) }
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Replaces the calls of `AWS::Include` under a key by the fields of their files, once all of these are at hand.
+fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Result<()> {
+    let (mut includes, other_macros): (Vec<Value>, Vec<Value>) =
+        calls(fields, key).iter().cloned().partition(is_include);
+    if includes.is_empty() {
+        return Ok(());
+    }
+
+    for call in &mut includes {
+        if call.get(CONTENT).is_none()
+            && let Some(content) = read(&call["Parameters"]["Location"])?
+        {
+            call[CONTENT] = Value::Object(content);
+        }
+    }
+    if includes.iter().any(|call| call.get(CONTENT).is_none()) {
+        includes.extend(other_macros);
+        fields.insert(key.to_owned(), Value::Array(includes));
+        return Ok(());
+    }
+
+    if other_macros.is_empty() {
+        fields.shift_remove(key);
+    } else {
+        fields.insert(key.to_owned(), Value::Array(other_macros));
+    }
+    for (name, field) in includes.iter().filter_map(|call| call[CONTENT].as_object()).flatten() {
+        fields.shift_remove(name);
+        fields.insert(name.clone(), field.clone());
+    }
+    Ok(())
+}
+
+fn unusable(file: &str, problem: &str) -> Error {
+    Error::new(Code::InvalidTemplate, format!("the template includes `{file}`, which {problem}"))
+}
+
+fn unknown_location(location: &Value) -> Error {
+    let message = format!("the `Location` of `{NAME}` is not known before the deploy: {location}");
+    Error::new(Code::UnsupportedIntrinsic, message)
+        .hint("build it from parameters and mappings, or use the `s3ObjectUrl` of an `Asset`")
 }
 
 fn parse(file: &[u8]) -> Result<Map<String, Value>, String> {
@@ -140,7 +230,7 @@ mod tests {
         let manifest = AssetManifest::parse(manifest.to_string().as_bytes(), "S.assets.json").unwrap();
         let documents = file.map(|file| ("asset.abc.yaml".to_owned(), file.as_bytes().to_vec()));
         let template = json!({ "Resources": { "R": resource } }).to_string();
-        let found = include(template.as_bytes(), &[manifest], &documents.into_iter().collect())?;
+        let found = include_assets(template.as_bytes(), &[manifest], &documents.into_iter().collect())?;
         Ok(match found {
             Some(Included::Template(template)) => {
                 serde_json::from_slice::<Value>(&template).unwrap()["Resources"]["R"].clone()
@@ -209,10 +299,7 @@ paths:
 
     #[test]
     fn files_that_cannot_be_included_are_refused() {
-        let elsewhere = json!({"Name": "AWS::Include", "Parameters": {"Location": "s3://mine/other.yaml"}});
         for (call, file, code, part) in [
-            (elsewhere, "a: 1", Code::UnsupportedIntrinsic, "s3://mine/other.yaml"),
-            (json!({"Name": "AWS::Include"}), "a: 1", Code::UnsupportedIntrinsic, "null"),
             (call(), "- a", Code::InvalidTemplate, "asset.abc.yaml"),
             (call(), "a: !Sub b", Code::InvalidTemplate, "!Sub"),
             (call(), "a: [", Code::InvalidTemplate, "asset.abc.yaml"),
@@ -220,6 +307,60 @@ paths:
             let error = included(&json!({"Fn::Transform": call}), Some(file)).unwrap_err();
             assert_eq!(error.code(), code, "{file}");
             assert!(error.message().contains(part), "{error}");
+        }
+    }
+
+    fn in_bucket(key: &str) -> Value {
+        json!({"Name": "AWS::Include", "Parameters": {"Location": format!("s3://mine/{key}")}})
+    }
+
+    /// Includes `file`, which is at `s3://mine/part`. Returns the template, or the keys that are missing.
+    fn downloaded(template: &Value, file: &str) -> Result<Value> {
+        let document = parse_if_including(template.to_string().as_bytes()).unwrap();
+        let downloads = BTreeMap::from([("s3://mine/part".to_owned(), file.as_bytes().to_vec())]);
+
+        Ok(match include_downloads(document, &downloads, crate::json::scalar)? {
+            Included::Template(template) => serde_json::from_slice(&template).unwrap(),
+            Included::Missing(urls) => urls.into_iter().map(|url| url.key).collect(),
+        })
+    }
+
+    #[test]
+    fn a_file_from_a_bucket_is_included_at_any_level() {
+        let part = in_bucket("part");
+        for (template, expected) in [
+            (json!({"R": {"Fn::Transform": part, "b": 2}}), json!({"R": {"b": 2, "a": 1}})),
+            (json!({"Fn::Transform": part}), json!({"a": 1})),
+            (json!({"Transform": part, "a": 0}), json!({"a": 1})),
+            (json!({"Transform": [part, "Mine"]}), json!({"Transform": ["Mine"], "a": 1})),
+            (json!({"Transform": [part, in_bucket("v1/a+b")]}), json!(["v1/a+b"])),
+        ] {
+            assert_eq!(downloaded(&template, "a: 1").unwrap(), expected, "{template}");
+        }
+    }
+
+    #[test]
+    fn the_later_file_wins_wherever_it_comes_from() {
+        for (list, winner) in
+            [([call(), in_bucket("part")], "bucket"), ([in_bucket("part"), call()], "asset")]
+        {
+            let with_asset = included(&json!({"Fn::Transform": list}), Some("a: asset")).unwrap();
+            assert_eq!(downloaded(&with_asset, "a: bucket").unwrap(), json!({"a": winner}));
+        }
+    }
+
+    #[test]
+    fn a_wrong_location_or_download_is_refused_without_its_content() {
+        let endless = json!({"Fn::Transform": in_bucket("part")}).to_string();
+        for (call, file, code) in [
+            (json!({"Name": "AWS::Include"}), "a: 1", Code::UnsupportedIntrinsic),
+            (in_bucket(""), "a: 1", Code::InvalidTemplate),
+            (in_bucket("part"), "hunter2", Code::InvalidTemplate),
+            (in_bucket("part"), endless.as_str(), Code::InvalidTemplate),
+        ] {
+            let error = downloaded(&json!({"Fn::Transform": call}), file).unwrap_err();
+            assert_eq!(error.code(), code, "{error}");
+            assert!(!error.message().contains(file), "{error}");
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Finds the templates that the assembly does not have in their final form, and takes them: those whose
-//! [macros](crate::template::macros) CloudFormation has to run, and those of nested stacks that lie in S3.
+//! [macros](crate::template::macros) CloudFormation has to run, those that include files from S3, and those of nested stacks that lie in S3.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
 use super::glob::glob_matches;
+use super::include::{Included, include_downloads, parse_if_including};
 use super::limits::MAX_NESTED_STACKS;
 use super::manifest::TemplateFacts;
 use super::selection::pseudo;
@@ -19,14 +20,18 @@ use crate::template::macros::{self, Expansion};
 use crate::template::parent::Parent;
 use crate::template::{
     BoundParameters, Imports, Lookups, ParameterOrigin, ParameterSources, PseudoParameters, Reads, Template,
-    parse_document, yaml,
+    parse_document, partial, yaml,
 };
 
-/// What can be done next to complete the templates of a stack. Each entry has the path of its stack.
+/// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
 #[derive(Default)]
 pub struct MissingTemplates {
     pub expansions: Vec<(String, Expansion)>,
     pub downloads: Vec<(String, TemplateUrl)>,
+    /// The files in S3 that templates include, by their URIs.
+    pub files_to_include: BTreeMap<String, TemplateUrl>,
+    /// The templates that have got all files which they include.
+    pub completed: Vec<(String, Vec<u8>)>,
     /// What the addresses of further templates need from other stacks.
     pub reads: Reads,
 }
@@ -40,11 +45,17 @@ pub struct KnownValues<'a> {
     /// What has been read from other stacks so far. `imports` has the values.
     pub reads: &'a Reads,
     pub imports: &'a dyn Imports,
+    /// The files for `AWS::Include` that have been read from S3 so far, by their URIs.
+    pub included_files: &'a BTreeMap<String, Vec<u8>>,
 }
 
 impl MissingTemplates {
     pub fn is_empty(&self) -> bool {
-        self.expansions.is_empty() && self.downloads.is_empty() && self.reads.is_empty()
+        self.expansions.is_empty()
+            && self.downloads.is_empty()
+            && self.files_to_include.is_empty()
+            && self.completed.is_empty()
+            && self.reads.is_empty()
     }
 }
 
@@ -58,6 +69,11 @@ impl SelectedStack {
     /// Whether CloudFormation has to run macros for one of the templates.
     pub fn has_macros(&self) -> bool {
         self.templates().any(|(_, template)| !macros::needed(template).is_empty())
+    }
+
+    /// Whether a template includes a file that the assembly lacks.
+    pub fn lacks_included_files(&self) -> bool {
+        self.templates().any(|(_, template)| parse_if_including(template).is_some())
     }
 
     /// Whether a template has a nested stack whose own template the assembly lacks.
@@ -138,7 +154,18 @@ impl SelectedStack {
                     bound.unwrap_or_default()
                 }
             };
-            if macros::needed(template).is_empty() {
+            if let Some(document) = parse_if_including(template) {
+                let pseudo = self.pseudo_at(path);
+                let evaluate = |location: &Value| partial::known_text(location, &document, &bound, &pseudo);
+                let included = include_downloads(document.clone(), known.included_files, evaluate)
+                    .map_err(|error| error.place(&TemplateLocation::stack(key.stack.as_str())))?;
+                match included {
+                    Included::Template(template) => next.completed.push((path.to_owned(), template)),
+                    Included::Missing(urls) => {
+                        next.files_to_include.extend(urls.into_iter().map(|url| (url.to_string(), url)));
+                    }
+                }
+            } else if macros::needed(template).is_empty() {
                 let template = Template::parse(template, key.stack.as_str())?;
                 // The check of the whole stack reports what cannot be evaluated.
                 if let Ok(parent) = Parent::new(&template, bound, self.pseudo_at(path), known.lookups) {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use super::asset_manifest::AssetManifest;
-use super::include::{Included, include};
+use super::include::{Included, include_assets, without_includes};
 use super::limits::{MAX_MANIFESTS, MAX_NESTED_STACKS, MAX_TOTAL_DOCUMENT_BYTES};
 use super::manifest::{ArtifactKind, Manifest, TemplateFacts};
 use super::metadata::{Level, Metadata};
@@ -329,7 +329,7 @@ impl AssemblyReader {
         let templates: BTreeSet<String> = nested.chain([stack.artifact.template.clone()]).collect();
         for path in templates {
             let Some(template) = self.documents.get(&path) else { continue };
-            match include(template, &manifests, &self.documents)? {
+            match include_assets(template, &manifests, &self.documents)? {
                 Some(Included::Template(template)) => drop(self.documents.insert(path, template)),
                 Some(Included::Missing(files)) => missing.extend(files),
                 None => {}
@@ -412,7 +412,8 @@ impl AssemblyReader {
     fn links(&self, selector: &StackSelector, index: usize) -> Option<Links> {
         let artifact = &selector.assembly.stacks.get(index)?.artifact;
         let key = selector.key(index)?;
-        let template = Template::parse(self.documents.get(&artifact.template)?, key.stack.as_str()).ok()?;
+        let document = without_includes(self.documents.get(&artifact.template)?);
+        let template = Template::parse(&document, key.stack.as_str()).ok()?;
         let sources = sources(self.request.parameters.of(artifact.names()), artifact.parameters.clone());
         let pseudo = pseudo(&key, &self.request.account, &artifact.notification_arns);
         let mut all = links(&template, &sources, &pseudo);
@@ -420,7 +421,10 @@ impl AssemblyReader {
         let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).ok()?;
         for (path, nested) in nested {
             let key = key_of(&key, &path);
-            let Ok(template) = Template::parse(&nested.template, key.stack.as_str()) else { continue };
+            let Ok(template) = Template::parse(&without_includes(&nested.template), key.stack.as_str())
+            else {
+                continue;
+            };
             let more = links(&template, &ParameterSources::default(), &pseudo);
             all.exports.extend(more.exports);
             all.imports.extend(more.imports);

@@ -1,4 +1,4 @@
-//! The address of a template in S3, as the `TemplateURL` of a nested stack has it.
+//! The address of a template in S3, as the `TemplateURL` of a nested stack or the `Location` of `AWS::Include` has it.
 //!
 //! Source: Amazon S3 User Guide, "Virtual hosting of general purpose buckets".
 
@@ -27,6 +27,25 @@ impl TemplateUrl {
             let address = url.split('?').next().unwrap_or_default();
             Error::new(Code::InvalidTemplate, format!("the `TemplateURL` `{address}` is no address in S3"))
                 .hint("write `https://BUCKET.s3.REGION.amazonaws.com/KEY`, or use the class `NestedStack` of the CDK")
+        })
+    }
+
+    /// Parses `s3://BUCKET/KEY`. Fails with `InvalidTemplate` for anything else.
+    pub(super) fn from_s3_uri(uri: &str) -> Result<Self> {
+        let parts = uri.strip_prefix("s3://").and_then(|rest| rest.split_once('/'));
+        let Some((bucket, key)) = parts.filter(|(bucket, key)| !bucket.is_empty() && !key.is_empty()) else {
+            // The query of a signed URL is a credential.
+            let address = uri.split('?').next().unwrap_or_default();
+            let message = format!("the `Location` `{address}` of `AWS::Include` is no S3 URI");
+            return Err(Error::new(Code::InvalidTemplate, message).hint("write `s3://BUCKET/KEY`"));
+        };
+
+        Ok(Self {
+            url: uri.to_owned(),
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            version: None,
+            region: None,
         })
     }
 

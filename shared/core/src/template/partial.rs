@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::bind::choose_value;
 pub use super::conditions::known_conditions;
 use super::loops::{any_map, has_loop};
-use super::{BoundParameters, ParameterSources, PseudoParameters, Scope, Template, intrinsic};
+use super::{BoundParameters, Lookups, ParameterSources, PseudoParameters, Scope, Template, intrinsic};
 use crate::error::TemplateLocation;
 use crate::value::{Node, Reason};
 
@@ -41,6 +41,31 @@ pub fn without_loops(
     let mut expanded = document.clone();
     template.expand_loops(&mut expanded, &bind(&template), pseudo).ok()?;
     Some(expanded.into())
+}
+
+/// Evaluates an expression of a document whose macros have not run yet. Returns `None` unless it is a known text without secrets.
+pub(crate) fn known_text(
+    expression: &Value,
+    document: &Map<String, Value>,
+    parameters: &BoundParameters,
+    pseudo: &PseudoParameters,
+) -> Option<String> {
+    // Each section is parsed by itself, because another one may be incomplete without its macro.
+    let section = |name: &str| {
+        let mut alone = Map::new();
+        alone.extend(document.get(name).map(|entries| (name.to_owned(), entries.clone())));
+        Template::parse(Value::Object(alone).to_string().as_bytes(), &pseudo.stack_name).unwrap_or_default()
+    };
+    let template = Template {
+        mappings: section("Mappings").mappings,
+        conditions: section("Conditions").conditions,
+        ..section("Parameters")
+    };
+
+    let conditions = known_conditions(&template, parameters, pseudo);
+    let lookups = Lookups::default();
+    let scope = Scope::before_deploy(&template, parameters, &conditions, pseudo, &lookups);
+    evaluate(expression, &scope).as_plain().map(str::to_owned)
 }
 
 /// Evaluates an expression. A function call that fails becomes an unknown value, and the values beside it stay known.
