@@ -9,8 +9,8 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, alarms, cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
-                   durations, ec2, ecr, events, exports, expressions, function_logs, functions, guardrails, handler_roles, iam,
+    from . import (admin, alarms, bucket_lifecycle, cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
+                   durations, ec2, ecr, events, exports, expressions, function_logs, functions, guardrails, handler_roles, iam, id_formats,
                    inactive_functions, invented_types, kms, lambda_versions, lingering, macros, property_values, provisioners, quotas, rds, recent,
                    rest_apis, signatures, rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy,
                    stepfunctions, stack_outputs, stack_parameters, sts, update_refusals, validation, waits)
@@ -36,6 +36,8 @@ def install() -> None:
     expressions.install()
     events.install()
     cloudcontrol.install()
+    bucket_lifecycle.install()
+    id_formats.install()
     handler_roles.install()
     update_refusals.install()
     sts.install()
