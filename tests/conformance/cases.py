@@ -75,7 +75,8 @@ def name_expressions(template: dict):
         for name, value in properties.items() if isinstance(properties, dict) else ():
             # `QueueName` names a queue, but `DisplayName` does not name a topic.
             if name.endswith("Name") and name.removesuffix("Name") in type_name:
-                yield type_name, value
+                # Types of one service may share their names, as tables and global tables do.
+                yield type_name.rpartition("::")[0], value
 
 
 def entries(template: dict, section: str) -> dict[str, dict]:
