@@ -14,6 +14,7 @@ def install() -> None:
                    inactive_functions, invented_types, kms, lambda_versions, lingering, macros, property_values, provisioners, quotas, rds, recent,
                    rest_apis, signatures, rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy,
                    stepfunctions, stack_outputs, stack_parameters, sts, update_refusals, validation, waits)
+    from . import backfills, failing_patches, imported_resources
 
     speed.install()
     provisioners.install()
@@ -40,11 +41,14 @@ def install() -> None:
     id_formats.install()
     handler_roles.install()
     update_refusals.install()
+    backfills.install()
+    failing_patches.install()
     sts.install()
     cloudformation.install()
     custom_resources.install()
     property_values.install()
     macros.install()
+    imported_resources.install()
     invented_types.install()
     exports.install()
     stack_outputs.install()

@@ -16,7 +16,7 @@ import os
 import threading
 from typing import Any
 
-MODES = ("event", "call", "conditionalCreateOnly", "delay", "replace")
+MODES = ("event", "call", "conditionalCreateOnly", "delay", "replace", "stack")
 OPERATIONS = ("CREATE", "UPDATE", "DELETE", "READ", "LIST", "STATUS")
 
 
@@ -62,6 +62,10 @@ class Settings:
     deletion_delay: float = 0.0
     #: How many seconds longer an update of a function's code or settings takes.
     slow_updates: float = 0.0
+    #: For how many seconds DynamoDB fills a new index.
+    backfill: float = 0.0
+    #: The types of which Cloud Control refuses every update, separated by spaces.
+    unpatchable_types: str = ""
     #: A text in the names of the functions that Lambda has to reactivate.
     inactive_functions: str = ""
     #: A text in the names of the stacks whose templates fail the validation of CloudFormation.

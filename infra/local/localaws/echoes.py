@@ -26,6 +26,9 @@ def add(type_name: str, model: Model) -> None:
     elif type_name == "AWS::OpenSearchService::Domain":
         model.setdefault("AdvancedOptions", {}).setdefault("override_main_response_version", "false")
         model.setdefault("AIMLOptions", {"S3VectorsEngine": {"Enabled": False}})
+    elif type_name == "AWS::RDS::DBInstance" and model.get("StorageType") == "gp3":
+        model.setdefault("Iops", 3000)
+        model.setdefault("StorageThroughput", 125)
     elif type_name == "AWS::DataSync::Task":
         model.setdefault("Name", "")
         model.setdefault("Schedule", {})

@@ -10,6 +10,7 @@ import uuid
 from typing import Any
 
 from . import admin, cloudcontrol, cloudformation, live, schemas
+from .imported_resources import record_of_import
 
 Json = dict[str, Any]
 
@@ -103,7 +104,8 @@ def install() -> None:
                       **named: Any) -> None:
         resource = _stacks.get(name, {}).get("_resources", {}).get(logical_id, {})
         is_retained = status == "DELETE_SKIPPED" and resource.get("PhysicalResourceId", "") == named.get("physical_id")
-        if is_retained and resource and (record := cloudcontrol.record_of_resource(logical_id, resource)):
+        is_known = is_retained and record_of_import(_stacks.get(name, {}), logical_id, named["physical_id"])
+        if is_retained and not is_known and resource and (record := cloudcontrol.record_of_resource(logical_id, resource)):
             cloudcontrol._save_record(record)
         add_event(stack_id, name, logical_id, type_name, status, *rest, **named)
 

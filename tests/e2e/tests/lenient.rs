@@ -99,6 +99,7 @@ fn indexes(world: &World) -> Vec<String> {
 #[test]
 fn several_indexes_of_a_table_change_in_one_deploy_and_are_rolled_back() {
     let world = world();
+    world.change_settings(&json!({ "backfill": 2 }));
     world.deploy(indexed_table(&["a"]));
     let item = json!({ "TableName": "indexed", "Item": { "id": { "S": "marker" } } });
     world.aws.api().json(Json::DynamoDb, "PutItem", &item).unwrap();
