@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
+use cdkd_core::plan::update_route::Route;
+use cdkd_core::schema;
 use cdkd_test_support::laws::{self, DeployedApp};
 use cdkd_test_support::picture::{Ignored, Picture, text};
 use cdkd_test_support::settings_secret::Settings;
@@ -77,6 +79,18 @@ impl Account {
         Settings::initial("Dev-Data", "Orders").create(account.api())?;
         account.ignore_all()?;
         Ok(account)
+    }
+
+    /// Lets Cloud Control refuse every update that is not known to work, or none.
+    pub fn set_refused_updates(&self, are_refused: bool) -> Result<()> {
+        let has_other_route = |type_name: &&str| {
+            schema::lookup(type_name)
+                .is_some_and(|schema| Route::choose(&schema, &json!({}), &json!({})) != Route::Patch)
+        };
+        let types: Vec<&str> =
+            if are_refused { schema::type_names().filter(has_other_route).collect() } else { Vec::new() };
+
+        Ok(self.aws.change_settings(&json!({ "unpatchable_types": types.join(" ") }))?)
     }
 
     /// Lets updates of functions take six seconds, or no time.

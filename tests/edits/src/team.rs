@@ -73,6 +73,7 @@ impl Team {
         arguments.extend(commit.prunes.then(|| "--prune".to_owned()));
         let mut faults = Vec::new();
         self.account.set_slow_updates(commit.has_slow_updates)?;
+        self.account.set_refused_updates(way == Way::Refusals)?;
         let has_alarm = way == Way::Alarm && commit.hint.is_none();
         if let Some(earlier) = earlier.filter(|earlier| has_alarm && !goes_back(earlier, commit)) {
             faults.extend(self.deploy_and_undo(earlier, commit, &arguments)?);
@@ -94,7 +95,11 @@ impl Team {
                 ])?;
             }
         }
-        let way = if matches!(way, Way::Alarm | Way::Failure | Way::Adoption) { Way::Terminal } else { way };
+        let way = match way {
+            Way::Alarm | Way::Failure | Way::Adoption => Way::Terminal,
+            Way::Refusals => Way::Pipeline,
+            other => other,
+        };
         faults.extend(self.deploy_stacks(way, earlier, commit, arguments, commit.hint.is_some())?);
         if commit.hint.is_some() {
             faults.extend(self.deploy_stacks(way, earlier, commit, Vec::new(), false)?);

@@ -24,6 +24,8 @@ pub enum Way {
     Failure,
     /// A release of all stacks and their adoption, and then `cdkdctl deploy` on a terminal
     Adoption,
+    /// The pipeline, while Cloud Control refuses every update that is not known to work
+    Refusals,
 }
 
 impl fmt::Display for Way {

@@ -18,6 +18,8 @@ const COMMITS: &[&str] = &[
     "new-code,add-route,move-table@Dev,describe-secret@Dev",
 ];
 
+/// The number of the commit whose updates Cloud Control refuses.
+const REFUSED_COMMIT: usize = 3;
 /// The number of the commit that fails and is rolled back before it is deployed.
 const FAILING_COMMIT: usize = 9;
 
@@ -26,6 +28,7 @@ fn ordinary_edits_of_a_changing_app_go_live_and_lose_nothing() {
     let history = History::synthesize(Wanted::listed(COMMITS)).unwrap();
     let in_turns = [Way::Pipeline, Way::Alarm, Way::Watch].into_iter().cycle();
     let mut ways: Vec<Way> = in_turns.take(COMMITS.len()).chain([Way::Adoption]).collect();
+    ways[REFUSED_COMMIT] = Way::Refusals;
     ways[FAILING_COMMIT] = Way::Failure;
 
     let report = play(&history, &[ways], &|_| {}).remove(0);
