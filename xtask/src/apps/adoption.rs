@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cdkd_core::state::tree::NESTED;
 use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::resource_types::facts;
 use cdkd_core::schema;
@@ -22,7 +23,7 @@ use cdkd_test_support::{Inventory, LocalAws, Options, Package, Query, cdk};
 use serde_json::{Value, json};
 
 use super::Result;
-use super::stand_ins::{BUCKET, CODE, Prepared, prepare};
+use super::stand_ins::{BUCKET, CODE, Prepared, prepare, without_drawn_values};
 use crate::corpus;
 
 const STACK: &str = "App";
@@ -107,7 +108,7 @@ pub fn run(folder: &Path, at_once: usize) -> Result<()> {
             let mut invented = 0;
             let outcome = live(name, prepare(template.clone()), &mut invented);
             through.fetch_add(usize::from(outcome.is_ok()), Ordering::Relaxed);
-            let outcome = outcome.err().unwrap_or_else(|| "came through".to_owned());
+            let outcome = outcome.unwrap_or_else(|fault| fault);
             let outcome: String =
                 outcome.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(900).collect();
             println!("{name:56} {resources:>9} {invented:>8}  {outcome}");
@@ -123,8 +124,8 @@ pub fn run(folder: &Path, at_once: usize) -> Result<()> {
     Ok(())
 }
 
-/// Takes one template through its life. `invented` gets the number of its resources that Cloud Control reads from no emulated service.
-fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
+/// Takes one template through its life, and says how that has ended. `invented` gets the number of its resources that Cloud Control reads from no emulated service.
+fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<String> {
     let step = |step: &'static str| move |why: String| format!("{step}: {why}");
     let folder = write_assembly(name, &prepared, &prepared.template)?;
     let life = Life { aws: LocalAws::start(&Options::default().fault_proxy())?, folder, prepared };
@@ -137,14 +138,32 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     let is_invented = |type_name: &String| is_importable(type_name) && !served.contains(type_name);
     *invented = created.values().filter(|(type_name, _)| is_invented(type_name)).count();
 
+    let picture = || life.picture(&installation);
+    let unadopted = picture()?;
     life.cdkdctl(&["adopt", "--yes"]).map_err(step("adopt"))?;
+    check_is_same(&picture()?, &unadopted).map_err(step("adopt"))?;
     life.cdkdctl(&["diff", "--fail"]).map_err(step("plan"))?;
     life.cdkdctl(&["drift", STACK, "--fail"]).map_err(step("drift"))?;
+
     write_assembly(name, &life.prepared, &edited(&life.prepared.template))?;
     life.cdkdctl(&["deploy", "--yes"]).map_err(step("edit"))?;
+    check_edit_is_live(&life.prepared.template, &picture()?, &unadopted).map_err(step("edit"))?;
     life.check_stays_unchanged(&installation, created.len()).map_err(step("the same app"))?;
     life.check_failures(name, &installation).map_err(step("failures"))?;
-    life.cdkdctl(&["release", STACK, "--yes"]).map_err(step("release"))?;
+
+    let unreleased = picture()?;
+    if let Err(refusal) = life.cdkdctl(&["release", STACK, "--yes"]) {
+        // Only a stack that cdkd still has shows no difference.
+        if !refusal.starts_with("CannotRelease") || life.cdkdctl(&["diff", "--fail"]).is_err() {
+            return Err(format!("release: {refusal}"));
+        }
+        check_is_same(&picture()?, &unreleased).map_err(step("refused release"))?;
+        life.cdkdctl(&["destroy", STACK, "--yes"]).map_err(step("destroy"))?;
+        return Ok(format!("came through, but was not released: {refusal}"));
+    }
+    check_is_same(&without_drawn_values(picture()?), &without_drawn_values(unreleased))
+        .map_err(step("release"))?;
+
     let released = life.resources()?;
     let mut imported = created.iter().filter(|(_, (type_name, _))| is_importable(type_name));
     if let Some((logical_id, first)) =
@@ -156,7 +175,27 @@ fn live(name: &str, prepared: Prepared, invented: &mut usize) -> Result<()> {
     if let Some(lost) = inventory.difference(&life.inventory()?).next() {
         return Err(format!("adopt again: the services do not show {lost:?} any more"));
     }
-    life.cdkdctl(&["destroy", STACK, "--yes"]).map_err(step("destroy"))
+    life.cdkdctl(&["destroy", STACK, "--yes"]).map_err(step("destroy"))?;
+    Ok("came through".to_owned())
+}
+
+fn check_is_same(picture: &Picture, earlier: &Picture) -> Result<()> {
+    let changes = picture.changes_since(earlier);
+    if changes.is_empty() { Ok(()) } else { Err(changes.join("; ")) }
+}
+
+fn check_edit_is_live(template: &Value, picture: &Picture, earlier: &Picture) -> Result<()> {
+    let changes = picture.changes_since(earlier);
+    let has_queue =
+        changes.iter().any(|change| change.contains("AWS::SQS::Queue") && change.ends_with("is new"));
+    let has_role =
+        changes.iter().any(|change| change.contains("AWS::IAM::Role") && change.contains("edited"));
+    let edits_role = edited(template).to_string().contains(r#""Description":"edited""#);
+
+    if has_queue && has_role == edits_role {
+        return Ok(());
+    }
+    Err(format!("the services show only these changes: {changes:?}"))
 }
 
 /// Whether a resource of a type is the same after a release. CloudFormation makes others anew, or gives them another stack.
@@ -259,6 +298,15 @@ impl Life {
         let resources = self.prepared.template["Resources"].as_object().into_iter().flatten();
         let types = resources.filter_map(|(_, resource)| resource["Type"].as_str());
         types.filter(|type_name| is_importable(type_name)).map(str::to_owned).collect()
+    }
+
+    fn picture(&self, ignored: &Ignored) -> Result<Picture> {
+        let mut picture = Picture::take(self.aws.api(), ignored)?;
+        picture.add_types(self.aws.api(), &self.importable_types())?;
+
+        // Stacks and attribute stores are the records of the two tools, and no resources of the app.
+        picture.resources.retain(|id, _| id.r#type != NESTED && !id.name.contains(":cdkd-attributes/"));
+        Ok(picture)
     }
 
     fn inventory(&self) -> Result<Inventory> {

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_test_support::picture::Picture;
 use cdkd_test_support::settings_secret::Settings;
+use regex_lite::Regex;
 use serde_json::{Map, Value, json};
 
 pub const BUCKET: &str = "stand-ins";
@@ -21,6 +23,18 @@ def handler(event, context):
     data = json.dumps(event['ResourceProperties']['StandInData']).replace('sample', drawn)
     cfnresponse.send(event, context, 'SUCCESS', json.loads(data), name)
 ";
+
+/// Hides what the handler has drawn in the settings of resources, because a release makes custom resources anew. Names stay.
+pub fn without_drawn_values(mut picture: Picture) -> Picture {
+    let Ok(drawn) = Regex::new(r"sample[0-9a-f]{6}|\b[0-9a-f]{32}\b") else { return picture };
+
+    for description in picture.resources.values_mut() {
+        if let Ok(hidden) = drawn.replace_all(&description.to_string(), "drawn").parse() {
+            *description = hidden;
+        }
+    }
+    picture
+}
 
 /// A template with its stand-ins, and what has to exist before it is deployed.
 pub struct Prepared {
