@@ -9,12 +9,14 @@ REQUIRED_MINISTACK = "1.5.33"
 
 def install() -> None:
     """Applies all corrections. Call it once, after the environment is set and before the server starts."""
-    from . import (admin, alarms, bucket_lifecycle, cloudcontrol, cloudformation, code_updates, codebuild, custom_resources, definitions,
-                   durations, ec2, ecr, events, exports, expressions, function_logs, functions, guardrails, handler_roles, iam, id_formats,
-                   inactive_functions, invented_types, kms, lambda_versions, lingering, macros, property_values, provisioners, quotas, rds, recent,
-                   rest_apis, signatures, rollback_triggers, rotation, runtimes, s3, sns, speed, sqs, ssm, stack_policy,
-                   stepfunctions, stack_outputs, stack_parameters, sts, update_refusals, validation, waits)
-    from . import backfills, failing_patches, imported_resources
+    from . import (admin, alarms, api_stages, backfills, bucket_lifecycle, bucket_policies, cloudcontrol,
+                   cloudformation, code_updates, codebuild, custom_resources, definitions, durations, ec2, ecr,
+                   event_source_mappings, events, exports, expressions, failing_patches, function_logs, functions,
+                   guardrails, handler_roles, iam, id_formats, imported_resources, inactive_functions, invented_types,
+                   kms, lambda_permissions, lambda_versions, lingering, macros, property_values, provisioners, quotas,
+                   rds, recent, record_sets, rest_apis, rollback_triggers, rotation, runtimes, s3, security_group_rules,
+                   signatures, sns, speed, sqs, ssm, stack_outputs, stack_parameters, stack_policy, stepfunctions, sts,
+                   update_refusals, validation, waits)
 
     speed.install()
     provisioners.install()
@@ -32,6 +34,12 @@ def install() -> None:
     sns.install()
     sqs.install()
     ec2.install()
+    api_stages.install()
+    bucket_policies.install()
+    event_source_mappings.install()
+    lambda_permissions.install()
+    record_sets.install()
+    security_group_rules.install()
     ecr.install()
     stepfunctions.install()
     expressions.install()

@@ -608,6 +608,7 @@ def _rules(permissions: list[Model], peer: str) -> list[Model]:
              ("UserIdGroupPairs", "GroupId", f"{peer}SecurityGroupId"))
     return [_without_unset({"IpProtocol": permission["IpProtocol"], "FromPort": permission.get("FromPort", -1),
                             "ToPort": permission.get("ToPort", -1), name: entry.get(key),
+                            "SourceSecurityGroupOwnerId": entry.get("UserId") if peer == "Source" else None,
                             "Description": entry.get("Description")})
             for permission in permissions for kind, key, name in kinds for entry in permission.get(kind, [])]
 

@@ -11,7 +11,6 @@ import copy
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import live
 from .provisioners import Properties, Refused
 
 #: The deployment whose routes the current request sees in the place of those of the API.
@@ -148,19 +147,12 @@ def _update_definitions_in_place(handlers: dict[str, Any]) -> None:
     handlers["update"] = update_in_place
 
 
-def _stage(parts: live.Parts) -> live.Model | None:
-    """Reads a stage for Cloud Control, which also finds one that a deployment has created."""
-    stage = _service()._stages_v1.get(parts["RestApiId"], {}).get(parts["StageName"])
-    return None if stage is None else {**parts, "DeploymentId": stage["deploymentId"]}
-
-
 def install() -> None:
     from ministack.services.cloudformation import provisioners
 
     from .provisioners import _check_before_create
 
     _serve_snapshots()
-    live.READERS["AWS::ApiGateway::Stage"] = live.Reader(_stage, lambda _: None, list, frozenset({"DeploymentId"}))
     handlers = provisioners._RESOURCE_HANDLERS
     checks: dict[str, Callable[[Properties], None]] = {
         "Resource": _check_resource, "Method": _check_method, "Deployment": _check_deployment, "Stage": _check_stage}

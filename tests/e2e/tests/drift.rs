@@ -419,8 +419,6 @@ fn a_group_without_rules_of_its_own_drifts_when_it_is_opened_by_hand() {
         ];
         api.query(Query::Ec2, "AuthorizeSecurityGroupIngress", &rule).unwrap();
     };
-    // The emulator does not give the group the rule of the resource `Rule`.
-    open_to("10.0.0.0/16");
     let drift = |flags: &[&str]| run(api, &[&["drift", "DriftOpened"], flags].concat());
     drift(&["--fail"]).shows("No drift was found");
 
