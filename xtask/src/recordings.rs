@@ -21,12 +21,19 @@ pub struct Arguments {
     /// Also lists what is explained or skipped
     #[arg(long, short)]
     verbose: bool,
+    /// Also checks that the file has exactly the types that `docs/resource-types.md` marks as recorded
+    #[arg(long)]
+    check_types: bool,
 }
 
 /// What stands for a value of the template that the recorder could not evaluate.
 const UNRESOLVED: &str = "__unresolved__";
 
+/// The types that `docs/resource-types.md` marks as recorded, one on each line.
+pub const RECORDED_TYPES: &str = include_str!("recordings/types.txt");
+
 struct Recording {
+    type_name: String,
     /// The line and the type, for the report.
     name: String,
     schema: TypeSchema,
@@ -58,6 +65,7 @@ impl Recording {
         };
         let drifted = fields["drifted"].as_array().into_iter().flatten().filter_map(Value::as_str);
         Ok(Self {
+            type_name: text("type")?.to_owned(),
             name: format!("line {number}, {}", text("type")?),
             schema: schema::lookup(text("type")?).unwrap_or_default().into_owned(),
             physical_id: fields["physicalId"].as_str().unwrap_or_default().to_owned(),
@@ -220,7 +228,19 @@ fn report(title: &str, verdicts: impl Iterator<Item = (String, Verdict)>, verbos
     wrong.len()
 }
 
-pub fn run(Arguments { file, verbose }: &Arguments) -> Result<(), String> {
+fn check_recorded_types(recordings: &[Recording]) -> Result<(), String> {
+    let listed: BTreeSet<&str> = RECORDED_TYPES.lines().collect();
+    let recorded: BTreeSet<&str> = recordings.iter().map(|recording| recording.type_name.as_str()).collect();
+    if listed == recorded {
+        return Ok(());
+    }
+
+    let missing = &recorded - &listed;
+    let surplus = &listed - &recorded;
+    Err(format!("`xtask/src/recordings/types.txt` is out of date: add {missing:?}, and remove {surplus:?}"))
+}
+
+pub fn run(Arguments { file, verbose, check_types }: &Arguments) -> Result<(), String> {
     let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let lines =
         (1..).zip(text.trim_start_matches('\u{feff}').lines()).filter(|(_, line)| !line.trim().is_empty());
@@ -231,6 +251,10 @@ pub fn run(Arguments { file, verbose }: &Arguments) -> Result<(), String> {
     if recordings.is_empty() {
         return Err(format!("{} has no recordings", file.display()));
     }
+    if *check_types {
+        check_recorded_types(&recordings)?;
+    }
+
     let check = |title, check: &dyn Fn(&Recording) -> Verdict| {
         report(title, recordings.iter().map(|recording| (recording.name.clone(), check(recording))), *verbose)
     };

@@ -9,6 +9,8 @@ use cdkd_core::provider::{ProviderKind, Subject, choose, schema_of};
 use cdkd_core::{Code, schema, services};
 use cdkd_test_support::workspace::check_generated;
 
+use crate::recordings::RECORDED_TYPES;
+
 const GENERATED: &str = "`cargo xtask test generated_page` writes this page from the code.";
 
 #[test]
@@ -57,16 +59,45 @@ fn way(type_name: &str) -> (&'static str, &'static str) {
     }
 }
 
+/// The types that the emulator's Cloud Control reads from their services, one on each line.
+const SERVED_TYPES: &str = include_str!("../../infra/local/served-types.txt");
+
+const TEST_MARKS: &str = "\
+| mark | tested | what that means |
+|---|---|---|
+| (S) | against a service | In tests, Cloud Control changes the resource in an [emulated service](../infra/local/README.md), \
+and reads it from there. That service is not AWS, and the tests do not deploy every such type or property. |
+| (R) | against a recording | cdkd's code for `Ref`, drift and patches runs, where it applies, on \
+[what a real account has returned](internals/testing.md#checks-against-recordings-of-aws). |
+| none | by its schema alone | cdkd follows the public schema. If a test deploys the type through Cloud Control, \
+a read only repeats the last request. |
+
+The mark (S) is only about Cloud Control. So a type that cdkd deploys in another way lacks it even if it has tests of its own.
+";
+
+/// Returns what follows the name of a type to say how it is tested.
+fn test_mark(type_name: &str) -> &'static str {
+    let is_in = |list: &str| list.lines().any(|line| line == type_name);
+
+    match (is_in(SERVED_TYPES), is_in(RECORDED_TYPES)) {
+        (true, true) => " (S, R)",
+        (true, false) => " (S)",
+        (false, true) => " (R)",
+        (false, false) => "",
+    }
+}
+
 #[test]
 fn the_generated_page_of_resource_types_is_current() {
-    let mut ways: BTreeMap<_, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    let mut ways: BTreeMap<_, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
     for type_name in schema::type_names() {
         let (service, resource) = type_name.rsplit_once("::").unwrap_or((type_name, ""));
-        ways.entry(way(type_name)).or_default().entry(service).or_default().push(resource);
+        let marked = format!("{resource}{}", test_mark(type_name));
+        ways.entry(way(type_name)).or_default().entry(service).or_default().push(marked);
     }
     let mut page = format!(
-        "# Support by resource type\n\nThis page says which [provider](lifecycle.md) gets a type, not that the type was tested.\n\
-         A type that is missing here is looked up in the registry of the account.\n{GENERATED}\n"
+        "# Support by resource type\n\nThis page says which [provider](lifecycle.md) gets a type, and how the type is tested.\n\
+         A type that is missing here is looked up in the registry of the account.\n{GENERATED}\n\n{TEST_MARKS}"
     );
     for ((heading, explanation), services) in ways {
         writeln!(page, "\n## {heading}\n\n{explanation}\n\n| service | types |\n|---|---|").unwrap();
