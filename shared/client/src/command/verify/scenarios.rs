@@ -98,6 +98,13 @@ pub const SCENARIOS: &[Scenario] = &[
         course: Course::Plain,
     },
     Scenario {
+        name: "updates",
+        app: "updates",
+        stacks: &["Routes"],
+        about: "the assumption that a temporary stack makes an update that Cloud Control refuses",
+        course: Course::Plain,
+    },
+    Scenario {
         name: "order",
         app: "references",
         stacks: &["Producer", "Consumer", "ChainA", "ChainB", "ChainC"],
