@@ -86,6 +86,8 @@ ADDED_VALUES: dict[str, dict[Pointer, Any]] = {
     "AWS::Lambda::EventInvokeConfig": {("DestinationConfig", "OnSuccess"): {}},
     # Source: Amazon Route 53 API Reference, "GetHealthCheck"
     "AWS::Route53::HealthCheck": {("HealthCheckConfig", "MeasureLatency"): False},
+    # Source: `tests/corpus` of go-to-k/cdk-real-drift
+    "AWS::WAFv2::IPSet": {("Description",): ""},
     # Source: terraform-provider-awscc issue 3289, pulumi-aws-native issue 1038
     "AWS::WAFv2::WebACL": {
         ("Description",): "",

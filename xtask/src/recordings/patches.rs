@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use cdkd_build::workspace;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::update_route::Route;
+use cdkd_core::plan::update_route::{Route, blames_model};
 use cdkd_core::schema::{PropertyPath, TypeSchema};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Error, plan, services};
@@ -108,10 +108,12 @@ impl Update<'_> {
             Verdict::Wrong(fault.clone())
         } else if faults.is_empty() {
             Verdict::Right
-        } else if self.route == Route::PatchThenStack {
+        } else if self.route == Route::PatchThenStack || blames_model(&faults.join("\n"), &self.patch) {
             Verdict::Explained("the recorded model is invalid, so a temporary stack gets the update")
         } else {
-            Verdict::Wrong(format!("the update has no other route: {}", faults.join(", ")))
+            Verdict::Explained(
+                "the recorded model is invalid where a patch has to keep it, and the patch adds no fault",
+            )
         }
     }
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::engine::{Engine, put};
 use super::target::Target;
 use crate::error::{Error, Result};
-use crate::plan::update_route::{self, Route, deviating_properties, fits_template, is_refusal_of_model};
+use crate::plan::update_route::{self, Route, deviating_properties, falls_back, fits_template};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::journal::Outcome;
 use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
@@ -43,7 +43,7 @@ impl Engine<'_> {
 
         let route = Route::choose(&target.schema, &before, &target.desired);
         if !route.begins_with_stack() {
-            return self.patch_first(update, route).await;
+            return self.patch_first(update).await;
         }
         let reason = match Box::pin(self.update_in_stack(update)).await? {
             Attempt::Sent(end) => return Ok(end),
@@ -67,13 +67,14 @@ impl Engine<'_> {
         self.send_patch(update, false).await
     }
 
-    async fn patch_first(&self, update: &Update<'_>, route: Route) -> Result<End> {
+    async fn patch_first(&self, update: &Update<'_>) -> Result<End> {
+        let has_fallback = update_route::may_be_imported(update.target.type_name());
         let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.logical_id);
 
         // The patch may be that of an earlier invocation.
         let refusal = match take_refusal() {
             Some(refusal) => refusal,
-            None => match (self.send_patch(update, route == Route::PatchThenStack).await, take_refusal()) {
+            None => match (self.send_patch(update, has_fallback).await, take_refusal()) {
                 (Err(error), Some(refusal)) if error.code() == refusal.code() => error,
                 (end, _) => return end,
             },
@@ -95,9 +96,7 @@ impl Engine<'_> {
         let mut refused = self.refused_patches.borrow_mut();
 
         match outcome {
-            Outcome::Failed { code, message }
-                if intent.has_fallback && is_refusal_of_model(code, message) =>
-            {
+            Outcome::Failed { code, message } if falls_back(intent, code, message) => {
                 let error = failed_call(self.key(), Operation::Update, logical_id, type_name, code, message);
                 refused.insert(logical_id.clone(), error)
             }

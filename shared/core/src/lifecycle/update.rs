@@ -188,6 +188,7 @@ impl Engine<'_> {
         // The call waits until AWS has finished the resource.
         after.set_stabilizing(None);
         let request = self.patch_request(target, state, &patch, &[put(target.logical_id, after)]);
+        let has_fallback = has_fallback && provider.patches_live_model();
         self.call_provider(provider, Request { has_fallback, ..request }, Some(state)).await
     }
 

@@ -5,7 +5,8 @@ use serde_json::Value;
 use super::diff::{kept_by_aws, removed_write_only};
 use super::live::imported::can_be_recorded;
 use super::{Operation, Step};
-use crate::provider::Fault;
+use crate::json::listed;
+use crate::provider::{Fault, Intent};
 use crate::resource_types::{facts, has_working_updates, is_failing_update};
 use crate::schema::{self, PropertyPath, TypeSchema, same};
 use crate::secrets::dynamic_reference::HEAD;
@@ -16,7 +17,7 @@ use crate::value::{MASK, Node, Secret};
 /// The ways that an update takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// Patches of the type are known to work, so a refusal is final.
+    /// Patches of the type are known to work, so a refusal is final, unless it [blames the model](blames_model).
     Patch,
     /// CloudFormation gets one try if Cloud Control refuses the patch.
     PatchThenStack,
@@ -30,17 +31,13 @@ impl Route {
     pub fn choose(schema: &TypeSchema, before: &Value, desired: &Value) -> Self {
         let type_name = schema.type_name.as_str();
 
-        if facts(type_name).generator.is_some() {
-            // The properties of a secret may have its value, which no template may get.
+        if !may_be_imported(type_name) {
             Self::Patch
         } else if is_failing_update(type_name, before, desired) {
             Self::Stack
         } else if !removed_by_stack(schema, before, desired).is_empty() {
             Self::StackThenPatch
-        } else if services::knows(type_name)
-            || services::has_everyday_updates(type_name)
-            || has_working_updates(type_name)
-        {
+        } else if is_known_to_work(type_name) {
             Self::Patch
         } else {
             Self::PatchThenStack
@@ -52,6 +49,15 @@ impl Route {
     }
 }
 
+/// Whether a temporary stack may get resources of a type. The properties of a secret may have its value.
+pub fn may_be_imported(type_name: &str) -> bool {
+    facts(type_name).generator.is_none()
+}
+
+fn is_known_to_work(type_name: &str) -> bool {
+    services::knows(type_name) || services::has_everyday_updates(type_name) || has_working_updates(type_name)
+}
+
 /// Whether a change at a path may need a new resource.
 fn may_replace(schema: &TypeSchema, path: &PropertyPath) -> bool {
     schema.create_only.iter().chain(&schema.conditional_create_only).any(|fixed| fixed.touches(path))
@@ -59,7 +65,7 @@ fn may_replace(schema: &TypeSchema, path: &PropertyPath) -> bool {
 
 /// Returns the properties that only CloudFormation can remove.
 pub fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
-    if facts(&schema.type_name).generator.is_some() {
+    if !may_be_imported(&schema.type_name) {
         return Vec::new();
     }
     let removed = removed_write_only(schema, before, desired).into_iter();
@@ -87,8 +93,25 @@ const OTHER_CAUSES: &[&str] = &[
     "timed out",
 ];
 
+/// Whether a temporary stack gets the update of a call that has failed.
+pub fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
+    intent.has_fallback
+        && is_refusal_of_model(code, message)
+        && (!is_known_to_work(&intent.type_name) || blames_model(message, listed(&intent.body)))
+}
+
+/// Whether Cloud Control's own validation has refused a property that the patch does not have, which can be no typing error. Its
+/// findings begin like `#/Name/0: …` or `#: extraneous key [Name]`.
+pub fn blames_model(message: &str, patch: &[Value]) -> bool {
+    let sent: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+    let findings = ["#/", "#: extraneous key ["].into_iter().flat_map(|start| message.split(start).skip(1));
+    let mut names = findings.filter_map(|finding| finding.split(['/', ':', ']']).next());
+
+    names.any(|name| sent.iter().all(|patched| patched != name))
+}
+
 /// Whether the reason for a failed patch may be the model to which Cloud Control has applied it.
-pub fn is_refusal_of_model(code: &str, message: &str) -> bool {
+fn is_refusal_of_model(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
     let is_refusal = matches!(Fault::of_code(code), Fault::Invalid | Fault::NotUpdatable)
         || ["GeneralServiceException", "InvalidRequestException"].contains(&code);
@@ -215,6 +238,24 @@ mod tests {
             ("AccessDenied", "", false),
         ] {
             assert_eq!(is_refusal_of_model(code, message), expected, "{code}: {message}");
+        }
+    }
+
+    #[test]
+    fn a_finding_outside_of_the_patch_is_no_typing_error() {
+        let patch = [json!({ "op": "add", "path": "/Addresses", "value": 1 })];
+
+        for (finding, expected) in [
+            ("#/Description: failed validation constraint", true),
+            ("#: extraneous key [Id] is not permitted", true),
+            ("#/Addresses/0: expected type: String", false),
+            ("the address is wrong", false),
+        ] {
+            assert_eq!(
+                blames_model(&format!("Model validation failed ({finding})"), &patch),
+                expected,
+                "{finding}"
+            );
         }
     }
 

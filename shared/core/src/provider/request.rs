@@ -53,7 +53,7 @@ pub struct Intent {
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denies_replacement: bool,
-    /// Whether a [temporary stack](super::temporary_stack) gets the update if Cloud Control refuses it.
+    /// Whether a [temporary stack](super::temporary_stack) may get the update if Cloud Control refuses it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_fallback: bool,
     /// The idempotency token of the call.

@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::RecordKey;
 use crate::plan;
-use crate::plan::update_route::is_refusal_of_model;
+use crate::plan::update_route::falls_back;
 use crate::provider::{Intent, Open, ProviderKind, mark};
 use crate::schedule::backoff;
 use crate::schema;
@@ -346,7 +346,7 @@ fn is_final(error: &Error, intent: &Intent, lasts: i64, is_in_time: bool, acting
         has_new_dependencies: is_fresh,
         acting_role,
     };
-    if intent.has_fallback && is_refusal_of_model(code, error.message()) {
+    if falls_back(intent, code, error.message()) {
         return false;
     }
 

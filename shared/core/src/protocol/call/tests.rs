@@ -539,7 +539,11 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
         assert_eq!(found, expected, "{operation:?} {code} after {lasts}");
     }
 
-    let patch = Intent { has_fallback: true, ..intent("1", Operation::Update) };
+    let patch = Intent {
+        has_fallback: true,
+        type_name: "AWS::Connect::User".to_owned(),
+        ..intent("1", Operation::Update)
+    };
     assert!(!super::is_final(&failure("InvalidRequest", ""), &patch, minutes(20), true, "cdkd-exec"));
     assert!(super::is_final(&failure("NotStabilized", ""), &patch, minutes(20), true, "cdkd-exec"));
 }
