@@ -32,15 +32,16 @@ pub fn add(survey: &mut Survey<'_>) -> Result<()> {
 
 fn add_roles(survey: &mut Survey<'_>) -> Result<()> {
     let api = survey.api;
-    for name in api.query(Query::Iam, "ListRoles", &[("MaxItems", "1000")])?.all("Roles/member/RoleName") {
-        let name = name.text.as_str();
+    for listed in api.query(Query::Iam, "ListRoles", &[("MaxItems", "1000")])?.all("Roles/member") {
+        let name = listed.get("RoleName").unwrap_or_default();
+        let description = listed.get("Description").unwrap_or_default();
         if survey.wants("AWS::IAM::Role", name)
             && let Some(role) = api.role(name)?
         {
             survey.add(
                 "AWS::IAM::Role",
                 name,
-                json!({ "trust": role.trust, "attached": role.attached, "tags": role.tags }),
+                json!({ "trust": role.trust, "attached": role.attached, "tags": role.tags, "description": description }),
             );
             for (policy, document) in role.inline {
                 survey.add("AWS::IAM::Policy", &format!("{name} {policy}"), document);
