@@ -164,7 +164,7 @@ fn name_warning(key: &RecordKey, stack: &AdoptedStack) -> Option<String> {
     }
     let ids = Vec::from_iter(stack.name_sources.clone()).join(", ");
     Some(format!(
-        "other resources are named after {ids} of {key}; CloudFormation keeps such custom resources unless they have secrets, so that a release calls no handler again"
+        "other resources may be named after {ids} of {key}; CloudFormation keeps such custom resources unless they have secrets, so that a release calls no handler again"
     ))
 }
 

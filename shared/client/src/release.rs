@@ -8,6 +8,7 @@
 
 mod adoption;
 mod change_sets;
+mod drawn_names;
 mod finish;
 mod import;
 mod inline_policies;
@@ -158,14 +159,7 @@ impl Client {
     /// # Errors
     /// Fails with `CannotRelease`.
     pub async fn check_release(&self, plans: &[&HandBack]) -> Result<()> {
-        let mut by_region: BTreeMap<&Region, Vec<_>> = BTreeMap::new();
-        for plan in plans {
-            by_region.entry(&plan.key.region).or_default().push((*plan, self.record(&plan.key).await?));
-        }
-        for stacks in by_region.values() {
-            plan::check_drawn_names(stacks)?;
-        }
-
+        self.check_drawn_names(plans).await?;
         self.check_export_names(plans).await
     }
 

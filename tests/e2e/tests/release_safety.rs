@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{Stack, World, setting, world};
+use cdkd_e2e::{Stack, World, import, read, setting, world};
 use cdkd_test_support::{Json, Query};
 use serde_json::{Map, Value, json};
 
@@ -136,4 +136,32 @@ fn a_plan_says_when_an_adopted_stack_loses_its_way_back() {
 
     world.destroy(name);
     assert_eq!(settled(world.aws.api(), name), None);
+}
+
+#[test]
+fn a_drawn_value_that_other_stacks_use_stays_the_same() {
+    let world = world();
+    let producer = |name: &str| {
+        let output = json!({ "Value": attribute("Lookup", "Host"), "Export": { "Name": name } });
+        json!({ "Resources": lookup(), "Outputs": { "Host": output } })
+    };
+    let consumer = |value: &Value| json!({ "Resources": { "Host": setting(value) } });
+
+    for (name, value) in
+        [("DrawnImported", import("DrawnImported")), ("DrawnRead", read("DrawnRead", "Host", None))]
+    {
+        world.deploy(Stack::new(name, &producer(name)));
+        world.deploy(Stack::new(&format!("{name}User"), &consumer(&value)));
+        let (succeeded, said) = release(&world, &[name, "--alone", "--yes"]);
+        assert!(!succeeded && said.contains("which other stacks use"), "{said}");
+    }
+
+    let name = "DrawnExport";
+    create(&world, name, &producer(name));
+    create(&world, "DrawnExportUser", &consumer(&import(name)));
+    let exported = || ask(&world, "DescribeStacks", name, "Stacks/member/Outputs/member/OutputValue");
+    let before = exported();
+    take_over(&world, name);
+    give_back(&world, name);
+    assert_eq!(exported(), before);
 }

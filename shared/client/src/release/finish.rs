@@ -70,7 +70,9 @@ impl ReleasedStack<'_> {
         let change_set = &change_set_name();
         let changes = self.change_set(change_set, template, settings.clone()).await?;
         self.discard(change_set).await?;
-        refuse_replacements(self, &changes)?;
+        refuse_replacements(self, &changes).map_err(|error| {
+            error.hint("CloudFormation has the stack now: write the present names into the app, and run `cdk deploy --no-rollback`")
+        })?;
 
         // A change set cannot know the values of new resources, and takes no stack policy. All that leaves is retained, or is a
         // placeholder of cdkd.

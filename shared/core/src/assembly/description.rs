@@ -13,7 +13,7 @@ use crate::name::{Account, RecordKey};
 use crate::resource_types::facts;
 use crate::state::tree::id;
 use crate::template::cloudformation_only::{BY_CLOUDFORMATION, WAIT_CONDITION};
-use crate::template::drawn_names::{self, DrawnName};
+use crate::template::drawn_names::{self, DrawnName, ForeignRead};
 use crate::template::for_cloudformation::pins::unpinned;
 use crate::template::for_cloudformation::{original, texts};
 use crate::template::{Lookup, LookupResult};
@@ -178,7 +178,14 @@ pub fn note_name_sources(
         all.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
     };
 
-    for DrawnName { source, .. } in drawn_names::find(&templates, &exists) {
+    let mut foreign_reads = Vec::new();
+    for (key, stack) in adopted.iter() {
+        for name in &stack.kept_outputs {
+            foreign_reads.push(ForeignRead::Output { stack: key.stack.to_string(), name: name.clone() });
+        }
+    }
+
+    for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &exists) {
         let (root, path) = source.stack.split_once('~').unwrap_or((&source.stack, ""));
         if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
             stack.name_sources.insert(id(path, &source.logical_id));

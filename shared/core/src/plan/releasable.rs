@@ -16,7 +16,7 @@ use crate::secrets::attribute_store;
 use crate::secrets::placeholders::lift;
 use crate::state::tree::{id, key_of};
 use crate::state::{Deploy, Provenance, Record, Remnant, ResourceState};
-use crate::template::drawn_names::{self, DrawnName, Source};
+use crate::template::drawn_names::{self, DrawnName, ForeignRead, Source};
 use crate::{json, schema};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
@@ -101,7 +101,7 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
 ///
 /// # Errors
 /// Returns `CannotRelease`.
-pub fn check_drawn_names(stacks: &[(&HandBack, Record)]) -> Result<()> {
+pub fn check_drawn_names(stacks: &[(&HandBack, Record)], foreign_reads: &[ForeignRead]) -> Result<()> {
     let deployed: Vec<Deployed> =
         stacks.iter().map(|(plan, _)| Deployed::of_template(&plan.template).unwrap_or_default()).collect();
     let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
@@ -115,7 +115,7 @@ pub fn check_drawn_names(stacks: &[(&HandBack, Record)]) -> Result<()> {
     let stays = |stack: &str, logical_id: &str| find(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
 
     let mut errors = Vec::new();
-    for name in drawn_names::find(&templates, &stays) {
+    for name in drawn_names::find(&templates, foreign_reads, &stays) {
         if let Some((state, true)) = find(&name.source.stack, &name.source.logical_id) {
             errors.extend(refusal_of_drawn_name(&name, state));
         }
@@ -125,18 +125,19 @@ pub fn check_drawn_names(stacks: &[(&HandBack, Record)]) -> Result<()> {
 
 /// Returns `None` if the handler has only repeated one of its properties.
 fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Error> {
-    let DrawnName { source: Source { stack, logical_id, attribute }, user, property } = name;
+    let DrawnName { source: Source { stack, logical_id, attribute }, consequence } = name;
     let (expression, value) = match attribute {
         Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
         None => (logical_id.clone(), Some(state.physical_id().into())),
     };
     let value = value.filter(|value| lift(value, None).secrets().is_empty());
-    if value.as_ref().is_some_and(|value| json::strings(state.properties()).any(|text| value == text)) {
+    let mut properties = state.properties().as_object().into_iter().flat_map(Map::values);
+    if properties.any(|property| value.as_ref() == Some(property)) {
         return None;
     }
 
     let message = format!(
-        "CloudFormation would ask the handler of `{logical_id}` of {stack} again, and another value for {property} would replace `{user}`"
+        "CloudFormation would ask the handler of `{logical_id}` of {stack} again, and another value {consequence}"
     );
     let literal = value.map_or_else(|| "the present value".to_owned(), |value| value.to_string());
     let hint = format!("write {literal} into the app in the place of `{expression}`, and deploy that first");

@@ -13,13 +13,18 @@ use crate::state::tree::{NESTED, id, parts};
 /// Templates by the names of their stacks. A nested stack is called `Parent~LogicalId`.
 pub type Templates<'t> = BTreeMap<String, &'t Value>;
 
-/// A value of a custom resource on which a create-only property depends.
+/// A value of a custom resource on which a create-only property depends, or may depend in a stack that is not at hand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrawnName {
     pub source: Source,
-    /// The logical id of the resource that another value would replace.
-    pub user: String,
-    pub property: String,
+    /// What another value would do, as the end of a sentence.
+    pub consequence: String,
+}
+
+/// A value that a stack reads whose template is not at hand.
+pub enum ForeignRead {
+    Export(String),
+    Output { stack: String, name: String },
 }
 
 /// What `Ref` or `Fn::GetAtt` asks for.
@@ -31,7 +36,11 @@ pub struct Source {
 }
 
 /// Returns each such value once. `counts` gets a stack and a logical id, and says whether that resource has to stay the same.
-pub fn find(templates: &Templates<'_>, counts: &dyn Fn(&str, &str) -> bool) -> Vec<DrawnName> {
+pub fn find(
+    templates: &Templates<'_>,
+    foreign_reads: &[ForeignRead],
+    counts: &dyn Fn(&str, &str) -> bool,
+) -> Vec<DrawnName> {
     let mut search =
         Search { templates, seen: BTreeSet::new(), seen_outputs: BTreeSet::new(), found: Vec::new() };
     let mut names = Vec::new();
@@ -46,9 +55,31 @@ pub fn find(templates: &Templates<'_>, counts: &dyn Fn(&str, &str) -> bool) -> V
             for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
                 search.visit(stack, expression_at(&resource["Properties"], path));
                 for source in search.found.drain(..) {
-                    names.push(DrawnName { source, user: logical_id.clone(), property: path.to_string() });
+                    names.push(DrawnName {
+                        source,
+                        consequence: format!("would replace `{logical_id}`, which has it in {path}"),
+                    });
                 }
             }
+        }
+    }
+
+    for read in foreign_reads {
+        let name = match read {
+            ForeignRead::Export(name) => {
+                search.visit_export(&Value::from(name.as_str()));
+                name
+            }
+            ForeignRead::Output { stack, name } => {
+                search.visit_output(stack, name);
+                name
+            }
+        };
+        for source in search.found.drain(..) {
+            names.push(DrawnName {
+                source,
+                consequence: format!("would change `{name}`, which other stacks use"),
+            });
         }
     }
     names
@@ -180,7 +211,7 @@ mod tests {
 
     fn sources(templates: &[(&str, &Value)]) -> Vec<String> {
         let templates = templates.iter().map(|(name, template)| ((*name).to_owned(), *template)).collect();
-        let found = find(&templates, &|_, _| true).into_iter();
+        let found = find(&templates, &[], &|_, _| true).into_iter();
         found.map(|name| id(&name.source.stack, &name.source.logical_id)).collect()
     }
 

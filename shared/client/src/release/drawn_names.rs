@@ -1,0 +1,67 @@
+//! Reads what is needed to tell whether a release could change [a name that a handler has drawn](cdkd_core::template::drawn_names).
+
+use std::collections::BTreeMap;
+
+use cdkd_core::name::Region;
+use cdkd_core::plan::{self, HandBack};
+use cdkd_core::schema;
+use cdkd_core::state::{OutputRead, Record};
+use cdkd_core::template::drawn_names::ForeignRead;
+
+use crate::Client;
+use crate::error::Result;
+
+impl Client {
+    pub(super) async fn check_drawn_names(&self, plans: &[&HandBack]) -> Result<()> {
+        if !plans.iter().flat_map(|plan| &plan.anew).any(|(_, type_name)| schema::is_custom(type_name)) {
+            return Ok(());
+        }
+
+        let mut by_region: BTreeMap<&Region, Vec<_>> = BTreeMap::new();
+        for plan in plans {
+            by_region.entry(&plan.key.region).or_default().push((*plan, self.record(&plan.key).await?));
+        }
+        for stacks in by_region.values() {
+            plan::check_drawn_names(stacks, &self.foreign_reads(stacks).await?)?;
+        }
+        Ok(())
+    }
+
+    /// Returns what other stacks import or read from these.
+    async fn foreign_reads(&self, stacks: &[(&HandBack, Record)]) -> Result<Vec<ForeignRead>> {
+        let mut reads = Vec::new();
+        if stacks.iter().all(|(_, record)| record.outputs().is_empty()) {
+            return Ok(reads);
+        }
+        let is_released = |stack: &str, region: &str| {
+            stacks
+                .iter()
+                .any(|(plan, _)| plan.key.stack.as_str() == stack && plan.key.region.as_str() == region)
+        };
+
+        for (plan, record) in stacks.iter().filter(|(plan, _)| plan.key.stack.parent().is_none()) {
+            let (consumers, _) = self.consumers(&plan.key).await?;
+            let others =
+                consumers.into_iter().filter(|consumer| !is_released(&consumer.stack, &consumer.region));
+            reads.extend(others.map(|consumer| ForeignRead::Export(consumer.export)));
+
+            for name in record.proxy_outputs() {
+                reads.push(ForeignRead::Output { stack: plan.key.stack.to_string(), name });
+            }
+        }
+
+        for other in self.stacks().await? {
+            if is_released(other.key.stack.as_str(), other.key.region.as_str()) {
+                continue;
+            }
+            for record in self.records(&other.key).await?.values() {
+                for read in record.reads::<OutputRead>()? {
+                    if is_released(&read.source_stack, &read.source_region) {
+                        reads.push(ForeignRead::Output { stack: read.source_stack, name: read.output_name });
+                    }
+                }
+            }
+        }
+        Ok(reads)
+    }
+}
