@@ -230,3 +230,27 @@ fn p21_a_measured_type_fails_at_once_only_if_its_patch_is_wrong() {
     check_rolled_back(&world.try_deploy(app("10.300.0.0/16")), name);
     assert_eq!(imports.fired(), 1);
 }
+
+#[test]
+fn a_change_by_hand_is_reverted_without_its_text_in_a_template() {
+    let world = world();
+    let name = "RevertInStack";
+    let check = deploy_alarm(&world, name);
+    let patch = json!([{ "op": "add", "path": "/AlarmDescription", "value": "typed0by0hand" }]);
+    let request = json!({ "TypeName": ALARM, "Identifier": world.physical_id(name, "Alarm"), "PatchDocument": patch.to_string() });
+    world.change_settings(&json!({ "unpatchable_types": "" }));
+    world.aws.api().json(Json::CloudControl, "UpdateResource", &request).unwrap();
+    world.change_settings(&json!({ "unpatchable_types": ALARM }));
+    let rules = [("CreateChangeSet", "typed0by0hand"), ("UpdateStack", "DisableRollback=true")].map(
+        |(action, text)| {
+            world.rule(FaultRule::on("cloudformation", action).body(text).delay_before(Duration::ZERO))
+        },
+    );
+
+    let output =
+        world.aws.api().cdkdctl().unwrap().args(["drift", name, "--revert", "--yes"]).output().unwrap();
+
+    assert!(output.status.success(), "{output:?}");
+    check("first");
+    assert_eq!(rules.map(|rule| rule.fired()), [0, 1]);
+}

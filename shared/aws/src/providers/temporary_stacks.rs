@@ -53,6 +53,9 @@ impl StackUpdate<'_> {
         if refused.may_pass() {
             return Err(refused);
         }
+        if refused.message.contains("No updates are to be performed") {
+            return Ok(Some(Stage::Changed));
+        }
         // An earlier try of the same request may have arrived.
         if self.stacks.find(name).await?["StackStatus"] != found["StackStatus"] {
             return Ok(Some(stage.clone()));
@@ -83,8 +86,10 @@ impl StackUpdate<'_> {
     }
 
     async fn update(&self) -> ProviderResult<()> {
-        let input =
-            json!({ "ClientRequestToken": self.client_token, "StackPolicyDuringUpdateBody": ONLY_MODIFY });
+        let input = json!({
+            "ClientRequestToken": self.client_token, "StackPolicyDuringUpdateBody": ONLY_MODIFY,
+            "DisableRollback": !self.stack.may_roll_back,
+        });
         self.send_template("UpdateStack", &self.stack.new_template, input).await
     }
 

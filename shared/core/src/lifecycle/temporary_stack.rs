@@ -62,9 +62,13 @@ impl Engine<'_> {
         }
 
         let kept = update_route::removed_by_stack(&target.schema, &before, &target.desired).join(", ");
-        self.log
-            .warn(id, format!("`{id}` keeps its {kept}: only CloudFormation can remove that, but {reason}"));
-        self.send_patch(update, false).await
+        if !kept.is_empty() {
+            self.log.warn(
+                id,
+                format!("`{id}` keeps its {kept}: only CloudFormation can remove that, but {reason}"),
+            );
+        }
+        self.send_patch(update, false).await.map_err(|error| without_stack(error, &reason))
     }
 
     async fn patch_first(&self, update: &Update<'_>) -> Result<End> {
@@ -82,11 +86,7 @@ impl Engine<'_> {
 
         match Box::pin(self.update_in_stack(update)).await? {
             Attempt::Sent(end) => Ok(end),
-            Attempt::Impossible(reason) => {
-                let message =
-                    format!("{}; CloudFormation could not try it, because {reason}", refusal.message());
-                Err(refusal.with_message(message))
-            }
+            Attempt::Impossible(reason) => Err(without_stack(refusal, &reason)),
         }
     }
 
@@ -106,9 +106,9 @@ impl Engine<'_> {
 
     async fn update_in_stack(&self, update: &Update<'_>) -> Result<Attempt> {
         let Update { target, state, .. } = update;
-        if ![state.lifted(), state.last_sent(), target.node()].iter().all(fits_template) {
+        if !fits_template(&target.node()) {
             return Ok(Attempt::Impossible(
-                "the resource has a secret that a template would store".to_owned(),
+                "a template would store a secret of the resource; pass that through Secrets Manager in this account and region".to_owned(),
             ));
         }
 
@@ -126,7 +126,7 @@ impl Engine<'_> {
         };
         let Some((before, desired)) = self.properties_of_templates(update, &live) else {
             return Ok(Attempt::Impossible(
-                "what was changed by hand could make it replace the resource".to_owned(),
+                "no template can describe what the resource has now; undo changes by hand yourself, or use `--recreate`".to_owned(),
             ));
         };
 
@@ -140,12 +140,14 @@ impl Engine<'_> {
         }
 
         after.set_stabilizing(None);
-        let body = temporary_stack::body(&before, &desired);
+        let are_exact = before == *state.properties() && fits_template(&state.lifted());
+        let body = temporary_stack::body(&before, &desired, are_exact);
         let request = target.request(Operation::Update, body, vec![put(target.logical_id, after)]);
         let request = Request { identifier: Some(identifier), ..request };
         match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
             Err(error) if is_failed_import(&error) => {
-                Ok(Attempt::Impossible(format!("its import has failed: {}", error.message())))
+                let reason = error.message().rsplit(CANNOT_IMPORT).next().unwrap_or_default();
+                Ok(Attempt::Impossible(format!("its import has failed{reason}")))
             }
             end => end.map(Attempt::Sent),
         }
@@ -175,4 +177,10 @@ impl Engine<'_> {
 
 fn is_failed_import(error: &Error) -> bool {
     error.details().get("awsCode").is_some_and(|code| code == CANNOT_IMPORT)
+}
+
+/// Adds to the error of a patch why no temporary stack has got the update.
+fn without_stack(error: Error, reason: &str) -> Error {
+    let message = format!("{}; CloudFormation could not try it, because {reason}", error.message());
+    error.with_message(message)
 }

@@ -87,6 +87,18 @@ mod tests {
                 json!({ "StorageType": "gp3", "Iops": 3000, "StorageThroughput": 125 }),
                 json!({ "StorageType": "gp3" }),
             ),
+            (
+                "AWS::Glue::Job",
+                json!({ "WorkerType": "G.1X" }),
+                json!({ "WorkerType": "G.1X", "MaxCapacity": 2, "AllocatedCapacity": 2 }),
+                json!({ "WorkerType": "G.1X" }),
+            ),
+            (
+                "AWS::Glue::Job",
+                json!({ "MaxCapacity": 2 }),
+                json!({ "WorkerType": "G.1X", "NumberOfWorkers": 2, "MaxCapacity": 2, "AllocatedCapacity": 2 }),
+                json!({ "MaxCapacity": 2 }),
+            ),
         ] {
             let mut operations = Vec::new();
             drop_refused_echoes(type_name, &live, &desired, &mut operations);

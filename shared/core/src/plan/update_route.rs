@@ -7,7 +7,7 @@ use super::live::imported::can_be_recorded;
 use super::{Operation, Step};
 use crate::json::listed;
 use crate::provider::{Fault, Intent};
-use crate::resource_types::{facts, has_working_updates, is_failing_update};
+use crate::resource_types::{PatchFailure, facts, has_working_updates, known_failure};
 use crate::schema::{self, PropertyPath, TypeSchema, same};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::services;
@@ -21,21 +21,22 @@ pub enum Route {
     Patch,
     /// CloudFormation gets one try if Cloud Control refuses the patch.
     PatchThenStack,
-    /// Only CloudFormation can remove a write-only property. If it cannot get the resource, a patch does the rest.
+    /// The patch is expected to be refused, or to leave a write-only property. It is tried if CloudFormation cannot get the resource.
     StackThenPatch,
-    /// The patch is known to fail.
+    /// The patch would succeed with a wrong result.
     Stack,
 }
 
 impl Route {
     pub fn choose(schema: &TypeSchema, before: &Value, desired: &Value) -> Self {
         let type_name = schema.type_name.as_str();
+        let failure = known_failure(type_name, before, desired);
 
         if !may_be_imported(type_name) {
             Self::Patch
-        } else if is_failing_update(type_name, before, desired) {
+        } else if failure == Some(PatchFailure::WrongResult) {
             Self::Stack
-        } else if !removed_by_stack(schema, before, desired).is_empty() {
+        } else if failure.is_some() || !removed_by_stack(schema, before, desired).is_empty() {
             Self::StackThenPatch
         } else if is_known_to_work(type_name) {
             Self::Patch
@@ -130,9 +131,10 @@ pub fn fits_template(properties: &Node) -> bool {
 }
 
 /// Returns the properties with which a resource is imported that may deviate from its record. A handler only changes what differs
-/// between two templates. Texts that others have set may be secrets, so they are left out.
+/// between two templates. Texts that others have set may be secrets, so they are left out, or replaced
+/// in a required property.
 ///
-/// Returns `None` if that could make CloudFormation ask for a new resource.
+/// Returns `None` if no difference can be shown, or if one could make CloudFormation ask for a new resource.
 pub fn deviating_properties(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -150,6 +152,11 @@ pub fn deviating_properties(
         }
         match live.get(name).filter(|value| can_be_recorded(value)) {
             Some(value) => properties.insert(name.to_owned(), value.clone()),
+            None if schema.required.iter().any(|required| required == name) => {
+                let deviating = Some(with_deviations(&desired[name], &live[name]))
+                    .filter(|value| *value != desired[name])?;
+                properties.insert(name.to_owned(), deviating)
+            }
             None => properties.shift_remove(name),
         };
     }
@@ -166,6 +173,24 @@ pub fn deviating_properties(
         };
     }
     Some(properties.into())
+}
+
+/// Returns a value that differs from the recorded one where the live one does, and has none of its texts.
+fn with_deviations(recorded: &Value, live: &Value) -> Value {
+    match recorded {
+        _ if live.is_null() || same(recorded, live) => recorded.clone(),
+        _ if can_be_recorded(live) => live.clone(),
+        Value::Object(members) => members
+            .iter()
+            .map(|(name, member)| (name.clone(), with_deviations(member, &live[name])))
+            .collect(),
+        Value::Array(items) => {
+            let repeated = items.iter().cycle().zip(listed(live));
+            repeated.map(|(item, live_item)| with_deviations(item, live_item)).collect()
+        }
+        Value::String(text) => format!("{text}0").into(),
+        _ => recorded.clone(),
+    }
 }
 
 /// Says that an update is slower than others, and which removed values it leaves.
@@ -206,8 +231,8 @@ mod tests {
     #[test]
     fn the_route_follows_from_what_is_known_of_the_type_and_the_change() {
         for (type_name, before, desired, expected) in [
-            ("AWS::Synthetics::Canary", json!({}), json!({}), Route::Stack),
-            ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Body": {} }), Route::Stack),
+            ("AWS::Synthetics::Canary", json!({}), json!({}), Route::StackThenPatch),
+            ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Body": {} }), Route::StackThenPatch),
             ("AWS::ApiGatewayV2::Api", json!({}), json!({ "Name": "n" }), Route::PatchThenStack),
             ("AWS::EKS::Cluster", json!({}), json!({ "KubernetesNetworkConfig": { "A": 1 } }), Route::Stack),
             ("AWS::EKS::Cluster", json!({}), json!({ "Version": "2" }), Route::Patch),
@@ -266,6 +291,17 @@ mod tests {
         assert!(fits_template(&lift(&reference, None)));
         assert!(!fits_template(&Node::literal(&reference)));
         assert!(!fits_template(&lift(&json!({ "Key": MASK }), None)));
+    }
+
+    #[test]
+    fn a_required_property_stays_in_the_import() {
+        let schema = schema::lookup("AWS::Glue::Job").unwrap();
+        let job = |script: &str| json!({ "Command": { "Name": "glueetl", "ScriptLocation": script } });
+        let mut state = ResourceState::new("AWS::Glue::Job", "job");
+        state.set_properties(job("ours"));
+        state.add_changed_by_hand(["Command"]);
+
+        assert_eq!(deviating_properties(&schema, &state, &job("ours"), &job("theirs")), Some(job("ours0")));
     }
 
     #[test]

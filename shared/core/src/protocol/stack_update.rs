@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::stack_status::failure_of;
-use crate::provider::temporary_stack::{CANNOT_IMPORT, ROLLBACK_FAILED};
-use crate::provider::{Fault, Status};
+use crate::provider::Status;
+use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 
 /// How far a call is. The journal has this as its request token, because a stack that is gone no longer tells the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,16 +58,15 @@ impl Stage {
 
     /// Returns the stage after a failure that has left the stack in this status.
     pub fn failed(status: &str, message: String) -> Self {
+        let is_replacement = ["denied by stack policy", "Replacement type updates"]
+            .iter()
+            .any(|words| message.contains(words));
+
         let code = match (status, failure_of(message.clone())) {
-            ("IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE", Status::Failed { code, .. }) => {
-                // cdkd makes a replacement itself, and only if the plan has named it.
-                if Fault::of_code(&code) == Fault::ReplacementDenied {
-                    "NotUpdatable".to_owned()
-                } else {
-                    code
-                }
-            }
-            _ if status.starts_with("UPDATE_") => ROLLBACK_FAILED.to_owned(),
+            // cdkd makes a replacement itself, and only if the plan has named it.
+            _ if is_replacement => "NotUpdatable".to_owned(),
+            ("IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE", Status::Failed { code, .. }) => code,
+            _ if status.starts_with("UPDATE_") => NOT_ROLLED_BACK.to_owned(),
             _ => CANNOT_IMPORT.to_owned(),
         };
         Self::Failed { code, message }
@@ -104,7 +103,7 @@ mod tests {
             ("IMPORT_ROLLBACK_COMPLETE", "(HandlerErrorCode: NotFound)", CANNOT_IMPORT),
             ("UPDATE_ROLLBACK_COMPLETE", "(HandlerErrorCode: InvalidRequest)", "InvalidRequest"),
             ("UPDATE_ROLLBACK_COMPLETE", "Action denied by stack policy", "NotUpdatable"),
-            ("UPDATE_ROLLBACK_FAILED", "(HandlerErrorCode: InvalidRequest)", ROLLBACK_FAILED),
+            ("UPDATE_ROLLBACK_FAILED", "(HandlerErrorCode: InvalidRequest)", NOT_ROLLED_BACK),
         ] {
             let expected = Stage::Failed { code: code.to_owned(), message: message.to_owned() };
             assert_eq!(Stage::failed(status, message.to_owned()), expected);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::temporary_stack::ROLLBACK_FAILED;
+use super::temporary_stack::NOT_ROLLED_BACK;
 use crate::schema;
 use crate::state::ProvisionedBy;
 
@@ -108,7 +108,7 @@ impl ProviderKind {
 
     /// Whether the resource is as before after a call has failed with this code.
     pub fn has_undone(self, code: &str) -> bool {
-        self == Self::TemporaryStack && code != ROLLBACK_FAILED
+        self == Self::TemporaryStack && code != NOT_ROLLED_BACK
     }
 
     /// Whether the identifier of a call names a CloudFormation stack, which rolls a failed update back by itself.

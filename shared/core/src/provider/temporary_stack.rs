@@ -15,11 +15,11 @@ use crate::value::Node;
 /// The code of a call in which CloudFormation has not got the resource.
 pub const CANNOT_IMPORT: &str = "CannotImport";
 /// The code of the only failure after which the resource may have changed.
-pub const ROLLBACK_FAILED: &str = "UpdateRollbackFailed";
+pub const NOT_ROLLED_BACK: &str = "NotRolledBack";
 
-/// Returns the body of a call.
-pub fn body(before: &Value, desired: &Value) -> Value {
-    json!({ "Before": before, "Desired": desired })
+/// Returns the body of a call. Unless the old properties `are_exact`, they only show a handler what has to change.
+pub fn body(before: &Value, desired: &Value, are_exact: bool) -> Value {
+    json!({ "Before": before, "Desired": desired, "AreExact": are_exact })
 }
 
 /// The stack of one call. Its templates have references in the place of secrets.
@@ -29,6 +29,8 @@ pub struct TemporaryStack {
     pub resource: Value,
     pub old_template: Value,
     pub new_template: Value,
+    /// Whether CloudFormation may apply the old template after a failure.
+    pub may_roll_back: bool,
 }
 
 impl TemporaryStack {
@@ -62,6 +64,7 @@ impl TemporaryStack {
             }),
             old_template: template(&body["Before"]),
             new_template: template(&body["Desired"]),
+            may_roll_back: body["AreExact"] == true,
         })
     }
 }

@@ -38,7 +38,12 @@ pub(super) const TYPES: &[TypeFacts] = &[
         ..ORDINARY
     },
     TypeFacts { name: "AWS::Glue::Integration", reference: Some("IntegrationArn"), ..ORDINARY },
-    TypeFacts { name: "AWS::Glue::Job", naming: Naming::AnyCase("Name", 255), ..ORDINARY },
+    TypeFacts {
+        name: "AWS::Glue::Job",
+        drop_refused_echoes: Some(echoes::of_job),
+        naming: Naming::AnyCase("Name", 255),
+        ..ORDINARY
+    },
     TypeFacts {
         name: "AWS::Glue::Table",
         // The template has the name a second time, in `DatabaseInput` or `TableInput`.

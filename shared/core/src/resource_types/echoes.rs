@@ -22,6 +22,18 @@ pub(super) fn of_stage(model: &mut Value, desired: &Value) {
     }
 }
 
+/// Glue returns the capacity of a job in three forms, and accepts one.
+pub(super) fn of_job(model: &mut Value, desired: &Value) {
+    let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
+    if sets_capacity {
+        remove(model, desired, &["NumberOfWorkers", "WorkerType"]);
+    }
+    if sets_capacity || model.get("WorkerType").is_some() {
+        remove(model, desired, &["MaxCapacity"]);
+    }
+    remove(model, desired, &["AllocatedCapacity"]);
+}
+
 /// A domain returns an option that newer versions of its engine do not know, and features that most instances do not have.
 pub(super) fn of_domain(model: &mut Value, desired: &Value) {
     if is_switched_off(&model["AIMLOptions"]) {

@@ -3,27 +3,28 @@
 
 use serde_json::Value;
 
-use self::Updates::{All, Changing, With};
+use self::Updates::{All, Changing, Harmful, With};
 
 /// The updates of a type that Cloud Control refuses or gets wrong.
 enum Updates {
     All,
+    /// All of them succeed, and repeat what write-only properties have done.
+    Harmful,
     /// Those of a resource that has a value at this pointer.
     With(&'static str),
-    /// Those that change this property.
+    /// Those that change this property. They succeed without an effect.
     Changing(&'static str),
 }
 
 /// A number alone is that of an issue of go-to-k/cdkd.
 const FAILING: &[(&str, Updates)] = &[
-    ("AWS::AmazonMQ::Broker", All),                                 // 6788
+    ("AWS::AmazonMQ::Broker", Harmful),                             // 6788
     ("AWS::ApiGatewayV2::Api", With("/Body")),                      // 5260
     ("AWS::ApiGatewayV2::Api", With("/BodyS3Location")),            // 5260
     ("AWS::Batch::ComputeEnvironment", With("/UpdatePolicy")),      // 6822
     ("AWS::DataSync::Task", All),                                   // 6676
     ("AWS::EC2::NetworkInterface", Changing("PrivateIpAddresses")), // 7099
     ("AWS::EKS::Cluster", Changing("KubernetesNetworkConfig")),     // 7099
-    ("AWS::Glue::Job", All),                                        // `src/revert` of go-to-k/cdk-real-drift
     ("AWS::GuardDuty::Detector", All),                              // 4910
     ("AWS::ImageBuilder::InfrastructureConfiguration", All),        // 6569
     ("AWS::Pipes::Pipe", With("/SourceParameters")), // 4423, and pulumi-aws-native issues 1696 and 1720
@@ -38,14 +39,21 @@ fn measured() -> impl Iterator<Item = &'static str> {
     include_str!("measured_updates.txt").lines().filter(|line| !line.starts_with('#'))
 }
 
-/// Whether Cloud Control is known to refuse an update, or to get it wrong.
-pub fn is_failing_update(type_name: &str, before: &Value, desired: &Value) -> bool {
+/// How Cloud Control fails at an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PatchFailure {
+    Refusal,
+    WrongResult,
+}
+
+pub fn known_failure(type_name: &str, before: &Value, desired: &Value) -> Option<PatchFailure> {
     let mut entries = FAILING.iter().filter(|(name, _)| *name == type_name);
 
-    entries.any(|(_, updates)| match updates {
-        All => true,
-        With(pointer) => desired.pointer(pointer).is_some(),
-        Changing(name) => before[name] != desired[name],
+    entries.find_map(|(_, updates)| match updates {
+        All => Some(PatchFailure::Refusal),
+        With(pointer) => desired.pointer(pointer).map(|_| PatchFailure::Refusal),
+        Harmful => Some(PatchFailure::WrongResult),
+        Changing(name) => (before[name] != desired[name]).then_some(PatchFailure::WrongResult),
     })
 }
 

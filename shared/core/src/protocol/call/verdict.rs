@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::provider::Intent;
+use crate::provider::temporary_stack::CANNOT_IMPORT;
 use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
@@ -255,6 +256,9 @@ pub(crate) fn failed_call(
         }
         "NotFound" if operation == Operation::Update => {
             "if the resource was deleted by hand, `cdkdctl drift STACK --revert` creates it again"
+        }
+        CANNOT_IMPORT => {
+            "resolve what keeps CloudFormation from the resource, or replace that with `--recreate`"
         }
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message comes from the AWS service; correct the cause and start the run again",
