@@ -10,6 +10,7 @@ use crate::plan::Step;
 use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
 use crate::services::is_same_rule;
 use crate::state::{Record, ResourceState};
+use crate::value::MASK;
 
 /// Returns the resources of a record that AWS may list with others.
 pub fn listed_in(record: &Record) -> Vec<Resource> {
@@ -150,8 +151,12 @@ fn is_same_item(listed: &ListedResources, one: &Value, other: &Value) -> bool {
         ListedItem::Property(name) => one.get(name).unwrap_or(one) == other.get(name).unwrap_or(other),
         ListedItem::Rule => {
             let mut fields = one.as_object().into_iter().flatten();
-            is_same_rule(one, other)
-                || fields.all(|(name, value)| is_same_scalar(name, value, &other[name], false))
+            let is_same_field = |(name, value): (&String, &Value)| {
+                // A secret, such as an address that a handler has returned, may have any value.
+                *value == MASK && other.get(name).is_some()
+                    || is_same_scalar(name, value, &other[name], false)
+            };
+            is_same_rule(one, other) || fields.all(is_same_field)
         }
     }
 }
@@ -218,5 +223,14 @@ mod tests {
         let mut found = own.clone();
         without_other_resources(&resource("AWS::IAM::Role", "web", own.clone()), &mut found, &all);
         assert_eq!(found, own, "what its own template attaches stays");
+    }
+
+    #[test]
+    fn a_rule_with_a_secret_is_not_taken_for_one_that_was_added_by_hand() {
+        let rules = &facts("AWS::EC2::SecurityGroup").listed_resources[0];
+        let rule = |port: u32, addresses: &str| json!({ "IpProtocol": "tcp", "FromPort": port, "CidrIp": addresses });
+
+        assert!(is_same_item(rules, &rule(80, MASK), &rule(80, "10.0.0.0/8")));
+        assert!(!is_same_item(rules, &rule(80, MASK), &rule(22, "10.0.0.0/8")));
     }
 }
