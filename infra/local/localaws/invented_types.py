@@ -21,10 +21,11 @@ _OWN = "AWS::CloudFormation::"
 _REPEATED = {"AWS::EC2::VPC": ("CidrBlock",)}
 
 
-def _invented_attributes(schema: schemas.Schema) -> Json:
+def _invented_attributes(schema: schemas.Schema, physical_id: str) -> Json:
     attributes: Json = {}
+    unique = uuid.uuid5(uuid.NAMESPACE_URL, str(physical_id)).hex[:8]
     for path in schema.read_only:
-        value = "443" if path[-1] == "Port" else f"{path[-1].lower()}-{uuid.uuid4().hex[:8]}"
+        value = "443" if path[-1] == "Port" else f"{path[-1].lower()}-{unique}"
         declared = schema.properties.get(path[0], {})
         if len(path) == 1 and declared.get("type") == "array":
             attributes[path[0]] = [value]
@@ -33,12 +34,12 @@ def _invented_attributes(schema: schemas.Schema) -> Json:
     return attributes
 
 
-def _completed(type_name: str, properties: Json, attributes: Json | None) -> Json:
+def _completed(type_name: str, physical_id: str, properties: Json, attributes: Json | None) -> Json:
     """Adds the attributes that ministack does not return, unless Cloud Control reads the resource from its service."""
     schema = schemas.load(type_name)
     if schema is None or not schema.provisionable or type_name.startswith(_OWN):
         return attributes or {}
-    invented = {} if type_name in live.READERS else _invented_attributes(schema)
+    invented = {} if type_name in live.READERS else _invented_attributes(schema, physical_id)
     identifying = {".".join(path) for path in schema.primary}
     repeated = {name: properties[name] for name in _REPEATED.get(type_name, ()) if name in properties}
     completed = {**{name: value for name, value in invented.items() if name not in identifying}, **repeated,
@@ -51,7 +52,7 @@ def _completed(type_name: str, properties: Json, attributes: Json | None) -> Jso
 def _handlers(schema: schemas.Schema) -> Json:
     def create(logical_id: str, properties: Json, _: str) -> tuple[str, Json]:
         identifier, attributes = cloudcontrol._create_generic(schema, logical_id, properties)
-        model = {**properties, **_invented_attributes(schema), **attributes}
+        model = {**properties, **_invented_attributes(schema, identifier), **attributes}
         generated = [path for path in schema.primary if path in schema.read_only]
         # `Ref` returns the part of the identifier that AWS has generated, or else all parts.
         parts = [str(model.get(path[0], identifier)) for path in generated[-1:] or schema.primary]
@@ -92,20 +93,21 @@ def install() -> None:
 
     def provision_completely(type_name: str, logical_id: str, properties: Json, name: str) -> tuple[str, Json]:
         physical_id, attributes = provision(type_name, logical_id, properties, name)
-        return physical_id, _completed(type_name, properties, attributes)
+        return physical_id, _completed(type_name, physical_id, properties, attributes)
 
     def update_completely(type_name: str, physical_id: str, old: Json, new: Json, name: str, logical_id: str,
                           known: Json | None = None) -> tuple[str, Json]:
         updated, attributes = update(type_name, physical_id, old, new, name, logical_id, known)
         is_same = updated == physical_id and schemas.load(type_name) is not None and not type_name.startswith(_OWN)
-        return updated, _completed(type_name, new, {**(known or {}), **(attributes or {})} if is_same else attributes)
+        attributes = {**(known or {}), **(attributes or {})} if is_same else attributes
+        return updated, _completed(type_name, updated, new, attributes)
 
     def keep_retained(stack_id: str, name: str, logical_id: str, type_name: str, status: str, *rest: Any,
                       **named: Any) -> None:
         resource = _stacks.get(name, {}).get("_resources", {}).get(logical_id, {})
         is_retained = status == "DELETE_SKIPPED" and resource.get("PhysicalResourceId", "") == named.get("physical_id")
-        is_known = is_retained and record_of_import(_stacks.get(name, {}), logical_id, named["physical_id"])
-        if is_retained and not is_known and resource and (record := cloudcontrol.record_of_resource(logical_id, resource)):
+        is_unknown = is_retained and not record_of_import(_stacks.get(name, {}), logical_id, named["physical_id"])
+        if is_unknown and resource and (record := cloudcontrol.record_of_resource(logical_id, resource)):
             cloudcontrol._save_record(record)
         add_event(stack_id, name, logical_id, type_name, status, *rest, **named)
 
