@@ -44,11 +44,18 @@ _CHECKS = {"AWS::Lambda::Function": _check_dead_letters, "AWS::RDS::DBCluster": 
 
 
 def install() -> None:
-    update = cloudcontrol._update_with_provisioner
+    from ministack.services.cloudformation import stacks
+
+    update, update_in_stack = cloudcontrol._update_with_provisioner, stacks._update_resource
 
     def checked_update(schema: Schema, record: dict[str, Any], old: Properties, desired: Properties) -> dict[str, Any]:
         if check := _CHECKS.get(schema.type_name):
             check(old, desired)
         return update(schema, record, old, desired)
 
-    cloudcontrol._update_with_provisioner = checked_update
+    def checked_update_in_stack(type_name: str, physical_id: str, old: Properties, new: Properties, *rest: Any) -> Any:
+        if _CHECKS.get(type_name) is _check_growth:
+            _check_growth(old, new)
+        return update_in_stack(type_name, physical_id, old, new, *rest)
+
+    cloudcontrol._update_with_provisioner, stacks._update_resource = checked_update, checked_update_in_stack

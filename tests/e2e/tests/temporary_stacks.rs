@@ -166,7 +166,7 @@ fn a_temporary_stack_gets_a_secret_as_a_reference() {
 #[test]
 fn a_write_only_property_is_removed_also_by_an_undo() {
     let world = world();
-    let name = "WriteOnly";
+    let name = "WriteOnlyUndone";
     let api = |properties: Value| json!({ "Api": resource("AWS::ApiGateway::RestApi", &properties) });
     let strict = || api(json!({ "Name": "write-only", "FailOnWarnings": true }));
     let plain = || Stack::with(name, &api(json!({ "Name": "write-only" })));

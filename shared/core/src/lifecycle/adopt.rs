@@ -202,7 +202,7 @@ impl Engine<'_> {
         let remains = has_to_remain(state.resource_type(), state.physical_id(), state.properties())
             || adoption.stack.handles.contains(id)
             // With a reference in the place of a secret, CloudFormation would call the handler.
-            || adoption.stack.name_sources.contains(id) && state.lifted().secrets().is_empty();
+            || adoption.stack.name_sources.contains(id) && !deployed(state).to_string().contains(MASK);
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(id, warning_of_missing(id, state.resource_type(), state.physical_id()));
         } else if remains {

@@ -17,6 +17,7 @@ use crate::secrets::placeholders::lift;
 use crate::state::tree::{id, key_of};
 use crate::state::{Deploy, Provenance, Record, Remnant, ResourceState};
 use crate::template::drawn_names::{self, DrawnName, ForeignRead, Source};
+use crate::value::MASK;
 use crate::{json, schema};
 
 /// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
@@ -130,7 +131,7 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Erro
         Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
         None => (logical_id.clone(), Some(state.physical_id().into())),
     };
-    let value = value.filter(|value| lift(value, None).secrets().is_empty());
+    let value = value.filter(|value| *value != MASK && lift(value, None).secrets().is_empty());
     let mut properties = state.properties().as_object().into_iter().flat_map(Map::values);
     if properties.any(|property| value.as_ref() == Some(property)) {
         return None;

@@ -59,9 +59,9 @@ fn is_known_to_work(type_name: &str) -> bool {
     services::knows(type_name) || services::has_everyday_updates(type_name) || has_working_updates(type_name)
 }
 
-/// Whether a change at a path may need a new resource.
-fn may_replace(schema: &TypeSchema, path: &PropertyPath) -> bool {
-    schema.create_only.iter().chain(&schema.conditional_create_only).any(|fixed| fixed.touches(path))
+/// Returns the paths at which a change may need a new resource.
+fn fixed_paths(schema: &TypeSchema) -> impl Iterator<Item = &PropertyPath> {
+    schema.create_only.iter().chain(&schema.conditional_create_only)
 }
 
 /// Returns the properties that only CloudFormation can remove.
@@ -70,7 +70,10 @@ pub fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Value) ->
         return Vec::new();
     }
     let removed = removed_write_only(schema, before, desired).into_iter();
-    removed.filter(|path| !may_replace(schema, path)).map(ToString::to_string).collect()
+    let has_fixed_value = |path: &PropertyPath| {
+        fixed_paths(schema).any(|fixed| fixed.touches(path) && fixed.first(before).is_some())
+    };
+    removed.filter(|path| !has_fixed_value(path)).map(ToString::to_string).collect()
 }
 
 /// Returns the removed properties that keep their values on any route.
@@ -114,20 +117,25 @@ pub fn blames_model(message: &str, patch: &[Value]) -> bool {
 /// Whether the reason for a failed patch may be the model to which Cloud Control has applied it.
 fn is_refusal_of_model(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
-    let is_refusal = matches!(Fault::of_code(code), Fault::Invalid | Fault::NotUpdatable)
-        || ["GeneralServiceException", "InvalidRequestException"].contains(&code);
+    let is_refusal = match Fault::of_code(code) {
+        Fault::Invalid => true,
+        // If the handler says this, CloudFormation would need a new resource too.
+        Fault::NotUpdatable => message.contains("invalid patch"),
+        _ => ["GeneralServiceException", "InvalidRequestException"].contains(&code),
+    };
 
     is_refusal && !OTHER_CAUSES.iter().any(|words| message.contains(words))
 }
 
 /// Whether a template can have these properties in their stored form. CloudFormation resolves the dynamic references of its own
-/// account and region, and also texts that only look like one.
+/// account and region, and also texts that only look like one. It would send a mask as it is.
 pub fn fits_template(properties: &Node) -> bool {
     let secrets = properties.secrets();
-    let references = properties.preview().to_string().matches(HEAD).count();
+    let stored = properties.preview().to_string();
 
-    references == secrets.len()
-        && secrets.iter().all(|secret| secret.token != MASK && **secret == Secret::own(&secret.token))
+    !stored.contains(MASK)
+        && stored.matches(HEAD).count() == secrets.len()
+        && secrets.iter().all(|secret| **secret == Secret::own(&secret.token))
 }
 
 /// Returns the properties with which a resource is imported that may deviate from its record. A handler only changes what differs
@@ -147,7 +155,7 @@ pub fn deviating_properties(
         if !same(&state.properties()[name], &desired[name]) {
             continue;
         }
-        if may_replace(schema, &PropertyPath::new([name])) {
+        if fixed_paths(schema).any(|fixed| fixed.top() == name) {
             return None;
         }
         match live.get(name).filter(|value| can_be_recorded(value)) {
@@ -258,6 +266,8 @@ mod tests {
             ("GeneralServiceException", "a schedule needs an expression", true),
             ("GeneralServiceException", "ECS Deployment Circuit Breaker was triggered", false),
             ("GeneralServiceException", "the role is not authorized to do that", false),
+            ("NotUpdatableException", "Invalid patch update: createOnlyProperties", true),
+            ("NotUpdatable", "the engine cannot be changed", false),
             ("NotStabilized", "", false),
             ("ServiceTimeout", "", false),
             ("AccessDenied", "", false),

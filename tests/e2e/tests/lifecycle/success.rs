@@ -22,7 +22,7 @@ fn a_subscription_that_is_removed_from_its_topic_ends_and_others_stay() {
 }
 
 #[test]
-fn a_removed_write_only_property_is_reset_or_named_in_a_warning() {
+fn a_removed_write_only_property_is_reset_or_removed_by_cloudformation() {
     let world = world();
     let pipe = json!({ "RoleArn": "arn:aws:iam::123456789012:role/r", "Source": queue_arn("s"), "Target": queue_arn("t") });
     let plain = json!({
@@ -46,7 +46,8 @@ fn a_removed_write_only_property_is_reset_or_named_in_a_warning() {
     let run = world.deploy(Stack::with("WriteOnly", &plain));
     assert_eq!(described(), ["", ""]);
     let warnings = world.result(&run)["warnings"].to_string();
-    let named = ["AccessControl", "SourceParameters", "AllowedPattern"].map(|name| warnings.contains(name));
+    let named = ["Bucket", "Pipe", "P"].map(|id| warnings.contains(&format!("`{id}` in a temporary stack")));
+    assert!(!warnings.contains("keeps"), "{warnings}");
     assert_eq!(named, [true, true, false], "{warnings}");
 }
 

@@ -195,9 +195,10 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
             json!({"LogGroupName": group, "FilterPattern": "", "MetricTransformations": [transformation]});
         json!({"Type": "AWS::Logs::MetricFilter", "Properties": properties})
     };
-    let volume = |properties: Value| json!({"Type": "AWS::EC2::Volume", "Properties": properties});
-    let deployed = json!({"Filter": filter("a"), "Disk": volume(json!({"Size": 1})), "Jobs": queue("a")});
-    let wanted = json!({"Filter": filter("b"), "Disk": volume(json!({"Size": 1, "OutpostArn": "o"})), "Jobs": queue("b")});
+    let stream = |properties: Value| json!({"Type": "AWS::Kinesis::Stream", "Properties": properties});
+    let deployed =
+        json!({"Filter": filter("a"), "Clicks": stream(json!({"ShardCount": 1})), "Jobs": queue("a")});
+    let wanted = json!({"Filter": filter("b"), "Clicks": stream(json!({"ShardCount": 1, "RetentionPeriodHours": 48})), "Jobs": queue("b")});
     let warnings = |triggers: Option<RollbackTriggers>| {
         let config = deploy(Guards { triggers, ..Guards::default() }, &["Api"]);
         let mut views = plan(&config, vec![stack("Api", &deployed, &wanted)]).views(&Surroundings::default());
@@ -212,7 +213,7 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
         warnings(Some(triggers)),
         [
             "a replacement of `Filter` deletes it first, so after an alarm it can only be created anew",
-            "after an alarm, `Disk` keeps its new OutpostArn, which no update can remove",
+            "after an alarm, `Clicks` keeps its new RetentionPeriodHours, which no update can remove",
         ]
     );
 }
