@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error, Result};
-use crate::resource_types::facts;
+use crate::resource_types::{facts, is_instruction};
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
 use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
@@ -184,6 +184,7 @@ pub(super) fn removed_write_only<'s>(
         path.first(before).is_some()
             && !has_successor
             && !is_definition
+            && !is_instruction(&schema.type_name, path.top())
             && !(is_part
                 && (desired.get(path.top()).is_none()
                     || path.segments().iter().any(|segment| segment == "*")))

@@ -62,7 +62,7 @@ pub use on_demand::OnDemand;
 pub use parts::is_deleted_with;
 pub use passive::{attached_roles, is_passive};
 pub use snapshots::{Snapshot, snapshot};
-pub use updates::{PatchFailure, has_working_updates, known_failure};
+pub use updates::{PatchFailure, has_working_updates, is_instruction, known_failure};
 pub use values::{
     Conditional, DeleteAction, DeleteOptions, Embedded, Expansion, Grant, IdentifierPart, Identifiers,
     IntermediateState, ListedItem, ListedResources, Naming, Properties, Service, ServiceDelete, Suffix,

@@ -35,6 +35,19 @@ const FAILING: &[(&str, Updates)] = &[
 /// (aws-cloudformation-resource-providers-ssm, `Translator`).
 const PARAMETER: &str = "AWS::SSM::Parameter";
 
+/// Write-only properties that only steer an update or a delete (AWS CloudFormation Template Reference).
+const INSTRUCTIONS: &[(&str, &[&str])] = &[
+    ("AWS::ECR::Repository", &["EmptyOnDelete"]),
+    ("AWS::KMS::Key", &["BypassPolicyLockoutSafetyCheck", "PendingWindowInDays"]),
+    ("AWS::RDS::DBCluster", &["DeleteAutomatedBackups"]),
+    ("AWS::RDS::DBInstance", &["AllowMajorVersionUpgrade", "ApplyImmediately", "DeleteAutomatedBackups"]),
+];
+
+/// Whether AWS stores nothing for a property, so that its removal needs no update.
+pub fn is_instruction(type_name: &str, property: &str) -> bool {
+    INSTRUCTIONS.iter().any(|(name, properties)| *name == type_name && properties.contains(&property))
+}
+
 fn measured() -> impl Iterator<Item = &'static str> {
     include_str!("measured_updates.txt").lines().filter(|line| !line.starts_with('#'))
 }
