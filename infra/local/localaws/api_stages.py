@@ -5,6 +5,7 @@ Sources: "Stage" in the API References of Amazon API Gateway, versions 1 and 2.
 
 from __future__ import annotations
 
+import uuid
 from typing import Any
 
 from . import live
@@ -33,6 +34,19 @@ def _to_properties(fields: Json | None) -> Json:
 
 
 # -- REST APIs ---------------------------------------------------------------
+
+def _generate_missing_names(handlers: Json) -> None:
+    """Gives a stage a name if its template has none, as the handler of AWS does."""
+    create, update = handlers["create"], handlers["update"]
+
+    def create_named(logical_id: str, properties: Properties, stack: str) -> Any:
+        return create(logical_id, {"StageName": uuid.uuid4().hex[:12], **properties}, stack)
+
+    def update_named(name: str, old: Properties, new: Properties, *rest: Any) -> Any:
+        return update(name, {"StageName": name, **old}, {"StageName": name, **new}, *rest)
+
+    handlers.update(create=create_named, update=update_named)
+
 
 def _apply_rest(name: str, _: Properties, properties: Properties) -> None:
     from ministack.services import apigateway_v1
@@ -134,6 +148,7 @@ def install() -> None:
     from ministack.services.cloudformation import provisioners
 
     handlers = provisioners._RESOURCE_HANDLERS
+    _generate_missing_names(handlers["AWS::ApiGateway::Stage"])
     _apply_afterwards(handlers["AWS::ApiGateway::Stage"], _apply_rest)
     live.READERS["AWS::ApiGateway::Stage"] = live.Reader(
         _read_rest, lambda _: None, _all_rest, frozenset({"MethodSettings", "Tags", *_REST_COPIED, *_REST_OBJECTS}))
