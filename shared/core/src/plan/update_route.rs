@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::diff::{kept_by_aws, removed_write_only};
-use super::live::imported::can_be_recorded;
+use super::live::imported::{can_be_recorded, unconfirmed_properties};
 use super::{Operation, Step};
 use crate::json::listed;
 use crate::provider::{Fault, Intent};
@@ -152,7 +152,8 @@ pub fn deviating_properties(
     let mut properties = state.properties().as_object()?.clone();
 
     for name in state.changed_by_hand() {
-        if !same(&state.properties()[name], &desired[name]) {
+        // After a failed delete, all properties count as changed.
+        if same(&live[name], &desired[name]) || !same(&state.properties()[name], &desired[name]) {
             continue;
         }
         if fixed_paths(schema).any(|fixed| fixed.top() == name) {
@@ -161,6 +162,9 @@ pub fn deviating_properties(
         match live.get(name).filter(|value| can_be_recorded(value)) {
             Some(value) => properties.insert(name.to_owned(), value.clone()),
             None if schema.required.iter().any(|required| required == name) => {
+                if !unconfirmed_properties(schema, desired, live).contains(name) {
+                    continue;
+                }
                 let deviating = Some(with_deviations(&desired[name], &live[name]))
                     .filter(|value| *value != desired[name])?;
                 properties.insert(name.to_owned(), deviating)
@@ -312,6 +316,17 @@ mod tests {
         state.add_changed_by_hand(["Command"]);
 
         assert_eq!(deviating_properties(&schema, &state, &job("ours"), &job("theirs")), Some(job("ours0")));
+    }
+
+    #[test]
+    fn a_property_that_is_as_it_should_be_needs_no_difference() {
+        let schema = schema::lookup("AWS::Logs::MetricFilter").unwrap();
+        let desired = json!({ "FilterPattern": "ERROR" });
+        let mut state = ResourceState::new("AWS::Logs::MetricFilter", "filter");
+        state.set_properties(desired.clone());
+        state.add_changed_by_hand(["FilterPattern"]);
+
+        assert_eq!(deviating_properties(&schema, &state, &desired, &desired), Some(desired));
     }
 
     #[test]
