@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn refusals_of_services_say_what_to_do() {
-        let failure = |status, code: &str| Failure { status, code: code.into(), message: "m".into() };
+        let failure = |status, code: &str| Failure { status, ..Failure::unanswered(code, "m") };
         let table = [
             (failure(Some(403), "ExpiredToken"), "NoCredentials", true),
             (failure(Some(400), "UnrecognizedClientException"), "NoCredentials", true),

@@ -14,40 +14,41 @@ pub struct Failure {
     /// The error code of the service, such as `NoSuchKey`.
     pub code: String,
     pub message: String,
+    /// Whether an earlier try of the request may have had an effect, which no response has told.
+    pub follows_lost_response: bool,
 }
 
 impl Failure {
     /// Creates a failure in the form of a response with this HTTP status.
     pub fn new(status: u16, code: &str, message: impl Into<String>) -> Self {
-        Self { status: Some(status), code: code.to_owned(), message: message.into() }
+        Self { status: Some(status), ..Self::unanswered(code, message) }
+    }
+
+    /// Creates the failure of a request that has got no response.
+    pub fn unanswered(code: &str, message: impl Into<String>) -> Self {
+        Self { status: None, code: code.to_owned(), message: message.into(), follows_lost_response: false }
     }
 
     /// Reads status, code and message from an error of the SDK.
     pub fn of<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Self {
         match error {
-            SdkError::ServiceError(context) => Self {
-                status: Some(context.raw().status().as_u16()),
-                code: context.err().code().unwrap_or_default().to_owned(),
-                message: context.err().message().unwrap_or_default().to_owned(),
-            },
+            SdkError::ServiceError(context) => Self::new(
+                context.raw().status().as_u16(),
+                context.err().code().unwrap_or_default(),
+                context.err().message().unwrap_or_default(),
+            ),
             SdkError::ResponseError(context) => {
                 Self { status: Some(context.raw().status().as_u16()), ..Self::unreadable() }
             }
-            SdkError::TimeoutError(_) => {
-                Self { status: None, code: "Timeout".into(), message: "no response in time".into() }
-            }
+            SdkError::TimeoutError(_) => Self::unanswered("Timeout", "no response in time"),
             SdkError::DispatchFailure(failure) => {
                 let message = failure.as_connector_error().map_or_else(
                     || "the request could not be sent".to_owned(),
                     |error| format!("the connection failed: {}", chain(error)),
                 );
-                Self { status: None, code: "Connection".into(), message }
+                Self::unanswered("Connection", message)
             }
-            other => Self {
-                status: None,
-                code: String::new(),
-                message: format!("the request was not sent: {other}"),
-            },
+            other => Self::unanswered("", format!("the request was not sent: {other}")),
         }
     }
 
@@ -63,13 +64,13 @@ impl Failure {
         let leaves_effect_unknown = self.denied()
             || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
         if !leaves_effect_unknown {
-            return self;
+            return Self { follows_lost_response: true, ..self };
         }
         let message = format!(
             "an attempt got no response, and the next was refused with {}: {}",
             self.code, self.message
         );
-        Self { status: None, code: "Connection".into(), message }
+        Self::unanswered("Connection", message)
     }
 
     /// Whether AWS asks for fewer requests.
@@ -133,7 +134,7 @@ mod tests {
 
     #[test]
     fn what_is_not_known_is_no_refusal() {
-        let failure = |status, code: &str| Failure { status, code: code.into(), message: "m".into() };
+        let failure = |status, code: &str| Failure { status, ..Failure::unanswered(code, "m") };
         let table = [
             (failure(None, "Timeout"), Code::ServiceUnavailable),
             (failure(Some(200), ""), Code::ServiceUnavailable),

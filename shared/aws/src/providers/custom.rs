@@ -572,7 +572,7 @@ mod tests {
 
     #[test]
     fn a_handler_that_is_not_there_has_deleted_nothing() {
-        let failure = |status: u16| Failure { status: Some(status), code: "C".into(), message: "m".into() };
+        let failure = |status: u16| Failure::new(status, "C", "m");
         assert_eq!(not_there(failure(404)).code, "HandlerNotAsked");
         assert_eq!(not_there(failure(429)).code, "C");
     }

@@ -191,8 +191,7 @@ mod tests {
 
     #[test]
     fn e14_a_refusal_degrades_and_throttling_does_not() {
-        let failure =
-            |status, code: &str| Failure { status: Some(status), code: code.into(), message: "m".into() };
+        let failure = |status, code: &str| Failure::new(status, code, "m");
         let table = [
             (failure(403, "AccessDenied"), None),
             (failure(400, "ValidationError"), None),

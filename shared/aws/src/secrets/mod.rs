@@ -578,8 +578,7 @@ mod tests {
 
     #[test]
     fn s4_throttling_is_retried_and_missing_is_not() {
-        let failure =
-            |status, code: &str| Failure { status: Some(status), code: code.into(), message: "m".into() };
+        let failure = |status, code: &str| Failure::new(status, code, "m");
         let region: Region = "eu-west-1".parse().unwrap();
         let code = |failure: Failure| not_read(failure, "t", &region).code();
         assert!(failure(400, "ThrottlingException").throttled());

@@ -336,7 +336,7 @@ fn millis(time: Option<DateTime>) -> i64 {
 }
 
 fn unread(error: &ByteStreamError) -> Failure {
-    Failure { status: None, code: String::new(), message: error.to_string() }
+    Failure::unanswered("", error.to_string())
 }
 
 /// Returns the region of a location constraint. No constraint means us-east-1, and `EU` is an old name of

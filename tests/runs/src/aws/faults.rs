@@ -151,7 +151,7 @@ impl Faults {
 }
 
 pub fn failure(status: u16, code: &str, message: &str) -> Failure {
-    Failure { status: Some(status), code: code.to_owned(), message: message.to_owned() }
+    Failure::new(status, code, message)
 }
 
 /// Lets a request arrive, and carries it out unless a fault prevents that. Only the requests of functions have faults.
