@@ -59,8 +59,10 @@ pub fn make(
 /// back with them.
 fn retained_by(cloud: &Cloud, stack: StackName, template: &Value) -> Vec<Key> {
     let mut wanted_again = Vec::new();
-    for (_, resource) in resources(template).filter(|(_, resource)| resource["DeletionPolicy"] == "Retain") {
-        wanted_again.extend(cloud.namesake(text(resource, "Type"), &resource["Properties"]));
+    for (id, resource) in resources(template).filter(|(_, resource)| resource["DeletionPolicy"] == "Retain") {
+        for (type_name, properties) in wanted(id, resource, &|_| Value::Null) {
+            wanted_again.extend(cloud.namesake(type_name, &properties));
+        }
     }
 
     let mut retained = Vec::new();
