@@ -14,12 +14,13 @@ use crate::name::RecordKey;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
 use crate::plan::restoration::{Earlier, no_longer_fits};
-use crate::plan::retained::is_on_record;
-use crate::plan::{RequiredChange, Step};
+use crate::plan::retained::{attachments, is_on_record};
+use crate::plan::{RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::safeguard::Safeguard;
+use crate::schema;
 use crate::services::lambda_version::{equal_version, number_of};
 use crate::state::{DeletionPolicy, ResourceState};
 
@@ -44,6 +45,7 @@ impl Deploy<'_> {
         let earlier = match retained {
             Some(left) if record.view(id).is_some_and(|state| state.has_same_id(left)) => None,
             Some(left) if matches!(target.required_change(left), RequiredChange::Replace { .. }) => None,
+            Some(left) if !engine.are_attachments_untouched(target, left).await? => None,
             Some(left) => Some(Earlier::Retained(left)),
             None => self.restoration.and_then(|restoration| restoration.earlier(id, &record)),
         };
@@ -162,6 +164,35 @@ impl Engine<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the attachments of a retained resource are wanted, and are still as the stack has left them. They have no tags, so
+    /// only their content tells that nobody else has written them since.
+    async fn are_attachments_untouched(&self, target: &Target<'_>, retained: &ResourceState) -> Result<bool> {
+        let wanted = attachments(target.type_name(), &target.desired);
+        let left = identity::described(retained.resource_type(), retained.properties());
+
+        for part in self.physical_resources(target.logical_id, retained) {
+            if !part.identity.is_attachment() {
+                continue;
+            }
+            if !wanted.contains(&part.identity)
+                || self.other_owner(&part.identity, Reach::Estate).await?.is_some()
+            {
+                return Ok(false);
+            }
+
+            let Some(content) = left.iter().find(|content| content.identity == part.identity) else {
+                return Ok(false);
+            };
+            self.host.recognize_secrets(retained).await;
+            let Some(live) = self.read(retained, &part.type_name, &part.identifier).await? else { continue };
+            let schema = schema::lookup(&part.type_name).unwrap_or_default();
+            if !compare(&schema, &content.properties, None, &live).deployed.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns a resource that waits for its delete, unless it is gone.

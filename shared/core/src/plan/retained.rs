@@ -1,11 +1,12 @@
 //! A resource that a stack has retained keeps its name in AWS. If that is a fixed one, no later deploy could create the resource
-//! again, so such a deploy takes it back.
+//! again, so such a deploy takes it back. The same holds for an attachment, such as the policy of a topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 use super::diagnostics::fixed_names;
+use super::identity::{self, ResourceIdentity};
 use super::restoration::Earlier;
 use super::{Operation, Plan, Step};
 use crate::name::Account;
@@ -22,7 +23,14 @@ pub type RetainedResources = BTreeMap<String, ResourceState>;
 /// A step that needs a name which the stack may have retained.
 pub struct WantedName<'p> {
     step: &'p Step,
-    property: String,
+    name: Name,
+}
+
+enum Name {
+    /// The property that has the name.
+    Property(String),
+    /// The attachments that the step creates. Their identities may contain values that are not known yet.
+    Attachments(BTreeSet<ResourceIdentity>),
 }
 
 /// A resource that a stack has retained.
@@ -35,38 +43,77 @@ pub struct Retained<'r> {
 impl Plan {
     /// Returns the names that the plan needs for resources which are retained when they leave.
     pub fn retained_names(&self, record: &Record, account: &Account) -> Vec<WantedName<'_>> {
-        let known = fixed_names(self, record, account)
-            .into_iter()
-            .map(|name| WantedName { step: name.step, property: name.property });
-        let mut names: Vec<_> =
-            known.chain(self.applies.iter().filter_map(|step| self.name_from_reference(step))).collect();
+        let mut names = Vec::new();
+        for name in fixed_names(self, record, account) {
+            names.push(WantedName { step: name.step, name: Name::Property(name.property) });
+        }
+        names.extend(self.applies.iter().filter_map(|step| self.name_from_reference(step)));
+        names.retain(|name| is_retained_when_it_leaves(name.step));
 
-        names.retain(|name| {
-            matches!(name.step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
-        });
+        names.extend(self.retained_attachments(record));
         names
     }
 
     /// Returns a name that is not known yet, unless it contains one that this run generates, and that nothing can have had.
     fn name_from_reference<'p>(&self, step: &'p Step) -> Option<WantedName<'p>> {
-        if !matches!(step.operation, Operation::Create | Operation::Replace) || step.restores.is_some() {
+        if !makes_new_resource(step) || !attachments(&step.type_name, &step.desired).is_empty() {
             return None;
         }
+
         let property = name_property(step)?;
         let preview = step.desired[&property].as_str().filter(|name| name.contains(UNKNOWN))?;
+        if self.generates_part_of(preview) {
+            return None;
+        }
+        Some(WantedName { step, name: Name::Property(property) })
+    }
 
-        let is_generated = |source: &Step| {
-            ['`', '.'].iter().any(|end| preview.contains(&format!("`{}{end}", source.id)))
+    /// Whether the preview of a name refers to a resource that gets a generated name in this run.
+    fn generates_part_of(&self, preview: &str) -> bool {
+        // The identities of IAM are in lower case.
+        let preview = preview.to_lowercase();
+
+        self.applies.iter().any(|source| {
+            ['`', '.'].iter().any(|end| preview.contains(&format!("`{}{end}", source.id.to_lowercase())))
                 && name_property(source).is_some_and(|name| source.desired[name].is_null())
-        };
-        (!self.applies.iter().any(is_generated)).then_some(WantedName { step, property })
+        })
+    }
+
+    /// Returns the steps that create a retained attachment. Several may describe the same one, and any of them may come first.
+    fn retained_attachments(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
+
+        let mut retained = BTreeSet::new();
+        for step in creates().filter(|step| is_retained_when_it_leaves(step)) {
+            retained.extend(attachments(&step.type_name, &step.desired));
+        }
+        retained.retain(|identity| !self.generates_part_of(&identity.name));
+        if retained.is_empty() {
+            return Vec::new();
+        }
+
+        // What the stack still has is shared, and has never left.
+        for (id, state) in record.resources().chain(record.pending_states()) {
+            retained = &retained - &identity::identities(id, state);
+        }
+
+        let mut names = Vec::new();
+        for step in creates() {
+            let wanted = &attachments(&step.type_name, &step.desired) & &retained;
+            if !wanted.is_empty() {
+                names.push(WantedName { step, name: Name::Attachments(wanted) });
+            }
+        }
+        names
     }
 
     /// Lets the step with an id take a resource back, instead of creating one.
     pub fn take_back(&mut self, id: &str, state: ResourceState) {
         let Some(step) = self.applies.iter_mut().find(|step| step.id == id) else { return };
 
-        if name_property(step).is_some_and(|name| is_unknown(&step.desired[name])) {
+        let is_uncertain = name_property(step).is_some_and(|name| is_unknown(&step.desired[name]))
+            || has_unknown_part(&attachments(&step.type_name, &step.desired));
+        if is_uncertain {
             let physical_id = state.physical_id();
             self.warnings.push(format!("`{id}` gets `{physical_id}` back, which the stack has retained, if it is given that name again"));
         } else {
@@ -76,9 +123,34 @@ impl Plan {
     }
 }
 
+fn makes_new_resource(step: &Step) -> bool {
+    matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
+}
+
+fn is_retained_when_it_leaves(step: &Step) -> bool {
+    matches!(step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
+}
+
+/// Returns the attachments that make up a resource with these properties.
+pub(crate) fn attachments(type_name: &str, properties: &Value) -> BTreeSet<ResourceIdentity> {
+    let described = identity::described(type_name, properties).into_iter();
+    described.map(|physical| physical.identity).filter(ResourceIdentity::is_attachment).collect()
+}
+
+fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
+    identities.iter().any(|identity| identity.name.contains(UNKNOWN))
+}
+
 /// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
 pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
-    record.resources().chain(record.pending_states()).any(|(_, state)| state.has_same_id(retained))
+    let mut recorded = record.resources().chain(record.pending_states());
+
+    // Policies of different roles may have the same name, which is their physical id.
+    if schema::is_expanded(retained.resource_type()) {
+        let parts = identity::identities("", retained);
+        return recorded.any(|(id, state)| !identity::identities(id, state).is_disjoint(&parts));
+    }
+    recorded.any(|(_, state)| state.has_same_id(retained))
 }
 
 fn name_property(step: &Step) -> Option<String> {
@@ -91,23 +163,61 @@ fn is_unknown(preview: &Value) -> bool {
 
 /// Returns those of the retained resources which have one of the names, and fit. The latest come last.
 pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
-    let find = |WantedName { step, property }: &WantedName<'_>| {
-        let name = &step.desired[property];
-        let has_name = |Retained { id, state }: &&Retained<'_>| {
-            state.resource_type() == step.type_name
-                && if is_unknown(name) {
-                    *id == Some(&step.id)
-                } else {
-                    state.properties()[property] == *name
-                }
-        };
-        let state = retained.iter().rev().find(has_name)?.state;
+    let mut found = RetainedResources::new();
 
-        let schema = schema::lookup(&step.type_name)?;
-        let changed = schema.changed_create_only(state.properties(), &step.desired);
-        let may_fit = changed.iter().all(|path| is_unknown(&step.desired[path.top()]));
-        let is_own = matches!(state.origin(), Some(Origin::Create { .. }));
-        (may_fit && is_own && Earlier::Retained(state).can_return()).then(|| (step.id.clone(), state.clone()))
+    for WantedName { step, name } in names {
+        let latest_first =
+            retained.iter().rev().filter(|earlier| earlier.state.resource_type() == step.type_name);
+        let state = match name {
+            Name::Property(property) => find_by_name(step, property, latest_first),
+            Name::Attachments(wanted) => find_attachments(step, wanted, latest_first),
+        };
+
+        if let Some(state) = state
+            && matches!(state.origin(), Some(Origin::Create { .. }))
+            && Earlier::Retained(&state).can_return()
+        {
+            found.insert(step.id.clone(), state);
+        }
+    }
+    found
+}
+
+fn find_by_name<'r>(
+    step: &Step,
+    property: &str,
+    mut retained: impl Iterator<Item = &'r Retained<'r>>,
+) -> Option<ResourceState> {
+    let name = &step.desired[property];
+    let Retained { state, .. } = if is_unknown(name) {
+        retained.find(|earlier| earlier.id == Some(&step.id))?
+    } else {
+        retained.find(|earlier| earlier.state.properties()[property] == *name)?
     };
-    names.iter().filter_map(find).collect()
+
+    let schema = schema::lookup(&step.type_name)?;
+    let changed = schema.changed_create_only(state.properties(), &step.desired);
+    let may_fit = changed.iter().all(|path| is_unknown(&step.desired[path.top()]));
+    may_fit.then(|| (*state).clone())
+}
+
+/// Returns a retained state with only the parts that are wanted, because the update that follows would delete the others.
+fn find_attachments<'r>(
+    step: &Step,
+    wanted: &BTreeSet<ResourceIdentity>,
+    mut retained: impl Iterator<Item = &'r Retained<'r>>,
+) -> Option<ResourceState> {
+    if has_unknown_part(wanted) {
+        return retained.find(|earlier| earlier.id == Some(&step.id)).map(|earlier| earlier.state.clone());
+    }
+
+    let earlier =
+        retained.find(|earlier| !identity::identities(&step.id, earlier.state).is_disjoint(wanted))?;
+    let mut state = earlier.state.clone();
+    for part in identity::physical_resources(&step.id, earlier.state) {
+        if !wanted.contains(&part.identity) {
+            state.remove_part(&part.identifier, &part.type_name);
+        }
+    }
+    Some(state)
 }
