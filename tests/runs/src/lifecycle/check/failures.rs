@@ -53,14 +53,15 @@ fn collides(cloud: &Cloud, played: &Played, id: &str) -> bool {
         let has_name = |other: &str, properties: &Value| {
             other == type_name && unique_name(type_name, properties).as_ref() == Some(&name)
         };
-        let is_of_other_resource = |object: &Object| {
-            let others = resources(&object.origin).filter(|(other, _)| *other != id);
+        let is_of_other_resource = |template: &Value| {
+            let others = resources(template).filter(|(other, _)| *other != id);
             others
                 .flat_map(|(id, resource)| things(id, resource))
                 .any(|(other, properties)| has_name(&other, &properties))
         };
         all.iter().filter(|(key, object)| has_name(&key.0, &object.properties)).any(|(_, object)| {
-            let is_another = is_of_other_resource(object)
+            let is_another = is_of_other_resource(&object.origin)
+                || is_of_other_resource(&played.template)
                 || schema_of(type_name).may_replace(&object.properties, properties);
             object.owner != Some(played.stack)
                 || object.is_named
