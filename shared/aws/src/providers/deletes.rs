@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::clients::failure::Failure;
 use crate::providers::cloud_control::refused;
-use crate::providers::service_apis::{ServiceApis, failed_half_way};
+use crate::providers::service_apis::ServiceApis;
 use crate::settings;
 
 /// What takes the place of a request token of Cloud Control: `delete|{time}|{type}|{snapshot}|{identifier}`.
@@ -42,15 +42,8 @@ impl ServiceApis {
                 Ok(Progress { status: Status::Success, ..under_way(type_name, "", identifier) })
             }
             Err(failure) => {
-                if let Some(begun) = self.find_delete(region, type_name, identifier).await? {
-                    return Ok(begun);
-                }
-
-                let refused = refused(&failure, &format!("delete a resource of type {type_name}"));
-                if failure.follows_lost_response && !refused.unknown {
-                    return Ok(failed_half_way(*refused));
-                }
-                Err(refused)
+                let begun = self.find_delete(region, type_name, identifier).await?;
+                begun.ok_or_else(|| refused(&failure, &format!("delete a resource of type {type_name}")))
             }
         }
     }

@@ -3,7 +3,6 @@
 //! Their SDK crates would take minutes to build, and half a megabyte of the function. The few actions that are needed have
 //! simple parameters. A test checks these against the models of the services.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +19,7 @@ use base64::Engine as _;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region, RoleArn};
 use cdkd_core::provider::diagnosis::secret_arns;
-use cdkd_core::provider::{Progress, ProviderResult, Refused, Status, call_service, reading};
+use cdkd_core::provider::{Progress, ProviderResult, call_service, reading};
 use cdkd_core::resource_types::Service;
 use cdkd_core::services::{
     Next, Refusal, ServiceRequest, ServiceResult, Task, next, next_of_existence_check, next_to_find,
@@ -92,13 +91,7 @@ impl ServiceApis {
     ///
     /// If a request is not answered, nobody knows how far the task has come. The same task may then be carried out again.
     pub async fn carry_out(&self, task: &Task<'_>) -> ProviderResult<Progress> {
-        let has_lost_response = Cell::new(false);
-        let ended = self.follow(task, next, &has_lost_response).await;
-
-        match ended {
-            Err(refused) if has_lost_response.get() && !refused.unknown => Ok(failed_half_way(*refused)),
-            ended => ended,
-        }
+        self.follow(task, next).await
     }
 
     /// Looks for a resource that Cloud Control cannot read. Returns `None` if it does not exist.
@@ -109,8 +102,8 @@ impl ServiceApis {
         type_name: &str,
         identifier: &str,
     ) -> ProviderResult<Option<Value>> {
-        let task = reading(account, region, type_name, identifier, &Value::Null);
-        let found = self.follow(&task, next_to_find, &Cell::default()).await?;
+        let found =
+            self.follow(&reading(account, region, type_name, identifier, &Value::Null), next_to_find).await?;
         Ok(found.model.filter(|model| !model.is_null()))
     }
 
@@ -123,30 +116,21 @@ impl ServiceApis {
         desired: &Value,
     ) -> ProviderResult<Option<String>> {
         let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
-        let task = reading(account, &region, type_name, "", desired);
-        let found = self.follow(&task, next_of_existence_check, &Cell::default()).await?;
+        let found =
+            self.follow(&reading(account, &region, type_name, "", desired), next_of_existence_check).await?;
         Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
-    /// Makes the requests of a task. `has_lost_response` is set if a change is refused after a try that may have made it.
     async fn follow(
         &self,
         task: &Task<'_>,
         next: fn(&Task<'_>, &[ServiceResult]) -> Next,
-        has_lost_response: &Cell<bool>,
     ) -> ProviderResult<Progress> {
         let ask = async |request: &ServiceRequest, is_later: bool| {
             if is_later {
                 system::sleep(NOT_KNOWN_YET).await;
             }
-
-            let response = self.ask(request, task.region).await;
-            let is_doubtful = response.as_ref().is_err_and(|failure| failure.follows_lost_response);
-            if is_doubtful && !http::needs_result(request.action) {
-                has_lost_response.set(true);
-            }
-
-            match response {
+            match self.ask(request, task.region).await {
                 Ok(output) => Ok(Ok(output)),
                 // Services have different codes for this.
                 Err(failure) if failure.throttled() => {
@@ -203,13 +187,6 @@ impl ServiceApis {
             }
         })
     }
-}
-
-/// Returns a refusal as the end of a call that may have had an effect. The record then says that the resource has to be read or
-/// written again. A plain refusal would count as proof that nothing has changed.
-pub(super) fn failed_half_way(Refused { code, message, .. }: Refused) -> Progress {
-    let status = Status::Failed { code, message };
-    Progress { request_token: String::new(), status, identifier: None, model: None, retry_after: None }
 }
 
 /// Gives the credentials of a role. The SDK keeps them until they expire. Its own provider would add a fifth of a megabyte to the

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::plan::Operation;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Played;
 use super::template::{is_as, resources, wanted};
 use crate::app::StackName;
 use crate::aws::cloud::text;
 use crate::lifecycle::cloud::{Cloud, Key, Object, key, parent};
-use crate::lifecycle::types::{ALIAS, ROLE_POLICY, TABLE};
+use crate::lifecycle::types::{ALIAS, ROLE, ROLE_POLICY, TABLE};
 
 /// Returns the things that a user would let a run take over, by their logical ids: those of nobody that are as the template says.
 pub fn adoptable(cloud: &Cloud, template: &Value) -> BTreeMap<String, Key> {
@@ -58,10 +58,16 @@ pub fn make(
 /// Returns the things that a stack has left in AWS, and whose names its template gives to retained resources again. Their parts come
 /// back with them.
 fn retained_by(cloud: &Cloud, stack: StackName, template: &Value) -> Vec<Key> {
+    // The run has no outputs yet, so a reference may stand for any role that the stack has.
+    let roles = cloud.objects.iter().filter(|(key, object)| key.0 == ROLE && object.owner == Some(stack));
+    let references: Vec<Value> = roles.map(|(key, _)| json!(key.1)).chain([Value::Null]).collect();
+
     let mut wanted_again = Vec::new();
     for (id, resource) in resources(template).filter(|(_, resource)| resource["DeletionPolicy"] == "Retain") {
-        for (type_name, properties) in wanted(id, resource, &|_| Value::Null) {
-            wanted_again.extend(cloud.namesake(type_name, &properties));
+        for reference in &references {
+            for (type_name, properties) in wanted(id, resource, &|_| reference.clone()) {
+                wanted_again.extend(cloud.namesake(type_name, &properties));
+            }
         }
     }
 
