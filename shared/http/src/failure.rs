@@ -63,9 +63,19 @@ impl Failure {
     pub(crate) fn after_lost_response(self) -> Self {
         let leaves_effect_unknown = self.denied()
             || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
-        if !leaves_effect_unknown {
-            return Self { follows_lost_response: true, ..self };
+        let failure = Self { follows_lost_response: true, ..self };
+
+        if leaves_effect_unknown { failure.for_change() } else { failure }
+    }
+
+    /// Returns what a failure means for a request that changes a resource. After a lost response, no refusal proves that nothing has
+    /// changed, so the request counts as unanswered.
+    #[must_use]
+    pub fn for_change(self) -> Self {
+        if !self.follows_lost_response || self.unknown() {
+            return self;
         }
+
         let message = format!(
             "an attempt got no response, and the next was refused with {}: {}",
             self.code, self.message
@@ -131,6 +141,16 @@ pub fn chain(error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_after_a_lost_response_leaves_a_change_unknown() {
+        let refusal = Failure::new(400, "ValidationError", "m");
+        assert!(!refusal.clone().for_change().unknown());
+
+        let repeated = refusal.after_lost_response();
+        assert!(!repeated.unknown(), "a read has its answer");
+        assert!(repeated.for_change().unknown());
+    }
 
     #[test]
     fn what_is_not_known_is_no_refusal() {

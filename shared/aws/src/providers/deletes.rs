@@ -43,7 +43,8 @@ impl ServiceApis {
             }
             Err(failure) => {
                 let begun = self.find_delete(region, type_name, identifier).await?;
-                begun.ok_or_else(|| refused(&failure, &format!("delete a resource of type {type_name}")))
+                let doing = format!("delete a resource of type {type_name}");
+                begun.ok_or_else(|| refused(&failure.for_change(), &doing))
             }
         }
     }

@@ -130,7 +130,13 @@ impl ServiceApis {
             if is_later {
                 system::sleep(NOT_KNOWN_YET).await;
             }
-            match self.ask(request, task.region).await {
+
+            let mut response = self.ask(request, task.region).await;
+            if !http::needs_result(request.action) {
+                response = response.map_err(Failure::for_change);
+            }
+
+            match response {
                 Ok(output) => Ok(Ok(output)),
                 // Services have different codes for this.
                 Err(failure) if failure.throttled() => {
