@@ -34,7 +34,7 @@ pub(crate) async fn take_back(
     stack: &UnplannedStack,
     plan: &mut Plan,
 ) -> Result<()> {
-    let names = plan.retained_names(&stack.record, &invocation.settings.account);
+    let names = plan.retained_names(&stack.record);
     if names.is_empty() {
         return Ok(());
     }

@@ -64,8 +64,6 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
 #[derive(Clone, Debug)]
 pub struct FixedName<'p> {
     pub step: &'p Step,
-    /// The property that has the name.
-    pub property: String,
     pub name: String,
     /// The identifier under which Cloud Control would find a resource of this name.
     pub identifier: String,
@@ -99,7 +97,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
         };
         let is_known = !identifier.contains("(known after");
         let is_needed = is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept);
-        is_needed.then(|| FixedName { step, property: property.to_owned(), name, identifier })
+        is_needed.then_some(FixedName { step, name, identifier })
     };
     plan.applies.iter().filter_map(of_step).collect()
 }

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::diagnostics::fixed_names;
 use super::identity::{self, ResourceIdentity};
 use super::restoration::Earlier;
 use super::{Operation, Plan, Step};
-use crate::name::Account;
-use crate::schema;
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath};
 use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 
@@ -27,8 +26,8 @@ pub struct WantedName<'p> {
 }
 
 enum Name {
-    /// The property that has the name.
-    Property(String),
+    /// The properties with the name, and with the parents within which it is unique.
+    Properties(BTreeSet<String>),
     /// The attachments that the step creates. Their identities may contain values that are not known yet.
     Attachments(BTreeSet<ResourceIdentity>),
 }
@@ -42,30 +41,21 @@ pub struct Retained<'r> {
 
 impl Plan {
     /// Returns the names that the plan needs for resources which are retained when they leave.
-    pub fn retained_names(&self, record: &Record, account: &Account) -> Vec<WantedName<'_>> {
-        let mut names = Vec::new();
-        for name in fixed_names(self, record, account) {
-            names.push(WantedName { step: name.step, name: Name::Property(name.property) });
-        }
-        names.extend(self.applies.iter().filter_map(|step| self.name_from_reference(step)));
-        names.retain(|name| is_retained_when_it_leaves(name.step));
+    pub fn retained_names(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let mut names = self.retained_attachments(record);
 
-        names.extend(self.retained_attachments(record));
+        for step in
+            self.applies.iter().filter(|step| makes_new_resource(step) && is_retained_when_it_leaves(step))
+        {
+            let properties = naming_properties(step);
+            // Nothing can have had a name that contains one which this run generates.
+            let is_new =
+                properties.iter().any(|name| self.generates_part_of(&step.desired[name].to_string()));
+            if !properties.is_empty() && !is_new {
+                names.push(WantedName { step, name: Name::Properties(properties) });
+            }
+        }
         names
-    }
-
-    /// Returns a name that is not known yet, unless it contains one that this run generates, and that nothing can have had.
-    fn name_from_reference<'p>(&self, step: &'p Step) -> Option<WantedName<'p>> {
-        if !makes_new_resource(step) || !attachments(&step.type_name, &step.desired).is_empty() {
-            return None;
-        }
-
-        let property = name_property(step)?;
-        let preview = step.desired[&property].as_str().filter(|name| name.contains(UNKNOWN))?;
-        if self.generates_part_of(preview) {
-            return None;
-        }
-        Some(WantedName { step, name: Name::Property(property) })
     }
 
     /// Whether the preview of a name refers to a resource that gets a generated name in this run.
@@ -111,7 +101,7 @@ impl Plan {
     pub fn take_back(&mut self, id: &str, state: ResourceState) {
         let Some(step) = self.applies.iter_mut().find(|step| step.id == id) else { return };
 
-        let is_uncertain = name_property(step).is_some_and(|name| is_unknown(&step.desired[name]))
+        let is_uncertain = naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))
             || has_unknown_part(&attachments(&step.type_name, &step.desired));
         if is_uncertain {
             let physical_id = state.physical_id();
@@ -157,6 +147,27 @@ fn name_property(step: &Step) -> Option<String> {
     Some(schema::lookup(&step.type_name)?.name.as_ref()?.property.clone())
 }
 
+/// Returns the properties that give a resource a fixed name. There are none if its name is generated, or if it is an attachment.
+fn naming_properties(step: &Step) -> BTreeSet<String> {
+    let Some(schema) = schema::lookup(&step.type_name) else { return BTreeSet::new() };
+    let facts = facts(&step.type_name);
+    let identifier: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
+
+    let (name, parents) = match (&schema.name, identifier.as_slice()) {
+        (Some(naming), _) => (naming.property.as_str(), &schema.primary_identifier),
+        (None, [only]) if only.ends_with("Name") => (*only, &schema.primary_identifier),
+        // The identifier of such a type is an ARN, as for a secret or the alias of a function.
+        (None, _) if schema.is_create_only(&PropertyPath::new(["Name"])) => ("Name", &schema.create_only),
+        (None, _) => return BTreeSet::new(),
+    };
+    if facts.is_attachment || step.desired[name].is_null() {
+        return BTreeSet::new();
+    }
+
+    let parents = parents.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
+    parents.chain(facts.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
+}
+
 fn is_unknown(preview: &Value) -> bool {
     preview.to_string().contains(UNKNOWN)
 }
@@ -169,7 +180,7 @@ pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> Re
         let latest_first =
             retained.iter().rev().filter(|earlier| earlier.state.resource_type() == step.type_name);
         let state = match name {
-            Name::Property(property) => find_by_name(step, property, latest_first),
+            Name::Properties(properties) => find_by_name(step, properties, latest_first),
             Name::Attachments(wanted) => find_attachments(step, wanted, latest_first),
         };
 
@@ -185,15 +196,19 @@ pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> Re
 
 fn find_by_name<'r>(
     step: &Step,
-    property: &str,
+    properties: &BTreeSet<String>,
     mut retained: impl Iterator<Item = &'r Retained<'r>>,
 ) -> Option<ResourceState> {
-    let name = &step.desired[property];
-    let Retained { state, .. } = if is_unknown(name) {
-        retained.find(|earlier| earlier.id == Some(&step.id))?
-    } else {
-        retained.find(|earlier| earlier.state.properties()[property] == *name)?
-    };
+    let Retained { state, .. } = retained.find(|earlier| {
+        properties.iter().all(|name| {
+            // Only the logical id can tell which resource a name will mean that is not known yet.
+            if is_unknown(&step.desired[name]) {
+                earlier.id == Some(&step.id)
+            } else {
+                earlier.state.properties()[name] == step.desired[name]
+            }
+        })
+    })?;
 
     let schema = schema::lookup(&step.type_name)?;
     let changed = schema.changed_create_only(state.properties(), &step.desired);

@@ -1,6 +1,7 @@
 //! Tests with plans of whole, small templates.
 
 mod replacements;
+mod retained;
 mod snapshots;
 
 use indexmap::IndexMap;
