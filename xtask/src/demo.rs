@@ -3,6 +3,7 @@
 //! The demo types what a user types, and shows what a user sees. It trusts none of it, and asks the services themselves
 //! after each part which resources exist.
 
+mod service;
 mod thing;
 
 use std::fmt::{self, Display};
@@ -110,8 +111,21 @@ impl Demo {
         self.command(&["deploy", STAGE, "Beta/*"])?;
         self.refuse(&["destroy", producer, "--yes"], "StackHasActiveImportsError")?;
 
-        println!("\n6. Destroy everything, consumers first");
-        self.command(&["destroy", STACK, producer, consumer, "--yes"])?;
+        println!("\n6. Deploy without cdkdctl, by an execution of the state machine");
+        self.deploy_by_execution()?;
+
+        println!("\n7. The assets are in cdkd's own storage, which `cdk gc` does not touch");
+        self.check_asset_storage()?;
+
+        println!("\n8. Delete the index of exports: the next S3 event of a state record repairs it");
+        self.repair_index(producer)?;
+
+        println!("\n9. Plant a secret in a state record: the scrub, which runs each day, removes it");
+        self.scrub_planted_secret()?;
+
+        println!("\n10. Destroy everything, consumers first");
+        let stacks = [&[STACK, producer, consumer], service::STACKS].concat();
+        self.command(&[&["destroy"], stacks.as_slice(), &["--yes"]].concat())?;
         let left = self.count(&self.seen)?;
         self.check(
             format!("{left} of the {} resources that {STACK} ever had are left", self.seen.len()),
