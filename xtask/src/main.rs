@@ -29,6 +29,8 @@ mod synth;
 #[cfg(test)]
 mod tidy;
 mod try_install;
+mod try_upgrade;
+mod version;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Work on cdkd")]
@@ -51,6 +53,8 @@ enum Command {
     /// `cargo install --git`, and deploys an app
     #[command(alias = "try-release")]
     TryInstall,
+    /// Lets an earlier version deploy apps on an emulator, and checks that this version takes them over
+    TryUpgrade(try_upgrade::Arguments),
     /// Deploys and destroys applications on an emulator, and shows which came through
     Apps(apps::Arguments),
     /// Runs every test and every check of the files beside the code
@@ -91,6 +95,7 @@ fn main() -> ExitCode {
         Command::Permissions(arguments) => permissions::run(&arguments),
         Command::Recordings(arguments) => recordings::run(&arguments),
         Command::TryInstall => try_install::run(),
+        Command::TryUpgrade(arguments) => try_upgrade::run(&arguments),
         Command::Apps(arguments) => apps::run(&arguments),
         Command::Test { options } => cdkd_build::test_command::run(&options),
         Command::Local(arguments) => local::run(&arguments),

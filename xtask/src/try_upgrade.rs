@@ -1,0 +1,248 @@
+//! `cargo xtask try-upgrade` lets an earlier version of cdkd deploy apps on an emulator, and this version take them over.
+//!
+//! The earlier version leaves a history, a saved plan, a failed deploy and a stack that has expired. The services are asked what
+//! becomes of each.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use cdkd_test_support::failures::{add_failing_end, check_has_failed, refuse_failing_ends};
+use cdkd_test_support::laws::DeployedApp;
+use cdkd_test_support::picture::{Ignored, Picture};
+use cdkd_test_support::settings_secret::Settings;
+use cdkd_test_support::{LocalAws, Options, cdk, workspace};
+use serde_json::{Value, json};
+
+use crate::version::Version;
+
+type Result<T> = std::result::Result<T, String>;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The commit or tag of the earlier version
+    revision: String,
+}
+
+/// A sample app in `tests/apps`, with the stacks that are deployed of it.
+#[derive(Clone, Copy)]
+struct Sample {
+    name: &'static str,
+    stacks: &'static [&'static str],
+}
+
+const WITH_HISTORY: Sample = Sample { name: "assets", stacks: &["Greeter", "Phrases"] };
+const WITH_SECRET: Sample = Sample { name: "secret", stacks: &["Vault"] };
+const WITH_SAVED_PLAN: Sample = Sample { name: "stages", stacks: &["Beta-Data", "Beta-Service"] };
+const FAILING: Sample = Sample { name: "webapp", stacks: &["WebApp"] };
+const EXPIRING: Sample = Sample { name: "nested", stacks: &["Nested"] };
+
+const FIRST: &str = "cdk.out";
+const CHANGED: &str = "cdk.out.changed";
+
+const EXPIRY_TIMEOUT: Duration = Duration::from_mins(2);
+
+pub fn run(Arguments { revision }: &Arguments) -> Result<()> {
+    let earlier = Version::build(revision)?;
+    let current = Version::current()?;
+
+    let aws = LocalAws::start(&Options { bare: true, ..Options::default().fault_proxy() })?;
+    // Only the sweeps of this command may let the stack expire.
+    aws.change_settings(&json!({ "schedule_minute": 86_400 }))?;
+    Settings::initial("Stack", "sample").create(aws.api())?;
+    let mut account = Account { aws, version: earlier, installation: Ignored::new() };
+
+    println!("== {revision} deploys");
+    account.install()?;
+    let past = account.live_with_earlier_version()?;
+
+    println!("== This version takes over");
+    account.version = current;
+    account.install()?;
+    account.aws.install(&Options::default())?;
+    account.check_picture(&past.at_upgrade, "the upgrade")?;
+
+    account.expire()?;
+    account.check_picture(&past.after_failure, "the expiry")?;
+    account.check_stay_unchanged()?;
+
+    account.roll_back(FAILING)?;
+    account.check_picture(&past.before_failure, "the rollback of the failed deploy")?;
+    account.roll_back(WITH_HISTORY)?;
+    account.check_picture(&past.first, "the rollback of the second deploy")?;
+
+    account.deploy_saved_plan(&past.plan_id)?;
+    println!("This version has taken over all that {revision} has left.");
+    Ok(())
+}
+
+/// What the earlier version has left, with the pictures in the order of their time.
+struct Past {
+    first: Picture,
+    before_failure: Picture,
+    after_failure: Picture,
+    at_upgrade: Picture,
+    plan_id: String,
+}
+
+struct Account {
+    aws: LocalAws,
+    /// The version that is in use.
+    version: Version,
+    /// The resources of cdkd itself.
+    installation: Ignored,
+}
+
+impl Account {
+    fn install(&mut self) -> Result<()> {
+        let earlier = self.picture()?;
+        let package = self.version.package.to_string_lossy();
+        self.cdkdctl(&["install", &package, "--yes", "--parameter=PermissionDelay=1"])?;
+
+        let added = self.picture()?.resources.into_keys().filter(|id| !earlier.resources.contains_key(id));
+        self.installation.extend(added);
+        Ok(())
+    }
+
+    fn live_with_earlier_version(&self) -> Result<Past> {
+        for sample in [WITH_HISTORY, WITH_SECRET, WITH_SAVED_PLAN, FAILING] {
+            self.deploy(sample, &sample.assembly(FIRST)?, &[])?;
+        }
+        let first = self.picture()?;
+
+        self.deploy(WITH_HISTORY, &WITH_HISTORY.assembly(CHANGED)?, &[])?;
+        let before_failure = self.picture_changed_since(&first)?;
+
+        let assembly = WITH_SAVED_PLAN.assembly(CHANGED)?;
+        let planned = self.cdkdctl(&[&["plan", &assembly, "--json"], WITH_SAVED_PLAN.stacks].concat())?;
+        let plan: Value = planned.parse().map_err(|error| format!("{error}: {planned}"))?;
+        let plan_id = plan["answer"]["planId"].as_str().ok_or("the plan has no id")?.to_owned();
+
+        refuse_failing_ends(&self.aws)?;
+        check_has_failed(self.deploy(FAILING, &failing_assembly()?, &["--no-rollback"]))?;
+        let after_failure = self.picture_changed_since(&before_failure)?;
+
+        self.deploy(EXPIRING, &EXPIRING.assembly(FIRST)?, &["--expire-in=1s"])?;
+        let at_upgrade = self.picture_changed_since(&after_failure)?;
+        Ok(Past { first, before_failure, after_failure, at_upgrade, plan_id })
+    }
+
+    fn expire(&self) -> Result<()> {
+        let began = Instant::now();
+
+        for stack in EXPIRING.stacks {
+            while self.aws.record(stack)?.is_some() || self.aws.lock(stack)?.is_some() {
+                if began.elapsed() > EXPIRY_TIMEOUT {
+                    return Err(format!("{stack} has not expired"));
+                }
+                self.aws.api().invoke("cdkd-save-state", &json!({ "action": "sweep" }))?;
+                thread::sleep(Duration::from_secs(1));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_stay_unchanged(&self) -> Result<()> {
+        let deployed = [(WITH_HISTORY, CHANGED), (WITH_SECRET, FIRST)];
+        let stacks = deployed.iter().flat_map(|(sample, _)| sample.stacks);
+        let apps = DeployedApp {
+            aws: &self.aws,
+            stacks: stacks.map(|stack| (*stack).to_owned()).collect(),
+            types: BTreeSet::new(),
+            ignored: &self.installation,
+            parameters: Vec::new(),
+        };
+
+        apps.check_stays_unchanged(0, || {
+            for (sample, variant) in deployed {
+                self.deploy(sample, &sample.assembly(variant)?, &[])?;
+            }
+            Ok(())
+        })?;
+        println!("ok  the same apps change nothing after their upkeep");
+        Ok(())
+    }
+
+    fn deploy_saved_plan(&self, plan_id: &str) -> Result<()> {
+        let earlier = self.picture()?;
+        self.cdkdctl(&["deploy", "--plan", plan_id])?;
+
+        // The changed app gives its service a queue of its own.
+        let changes = self.picture()?.changes_since(&earlier);
+        let is_new_queue =
+            |change: &String| change.starts_with("AWS::SQS::Queue") && change.ends_with("is new");
+        if !changes.iter().any(is_new_queue) {
+            return Err(format!("the saved plan has made only these changes: {changes:?}"));
+        }
+        println!("ok  the saved plan is deployed");
+        Ok(())
+    }
+
+    fn deploy(&self, sample: Sample, assembly: &str, flags: &[&str]) -> Result<()> {
+        self.cdkdctl(&[&["deploy", assembly, "--yes"], sample.stacks, flags].concat()).map(drop)
+    }
+
+    fn roll_back(&self, sample: Sample) -> Result<()> {
+        self.cdkdctl(&[&["rollback", "--yes"], sample.stacks].concat()).map(drop)
+    }
+
+    /// Returns what a command has printed as its result.
+    fn cdkdctl(&self, arguments: &[&str]) -> Result<String> {
+        println!("$ cdkdctl {}", arguments.join(" "));
+        let mut command = self.aws.api().cdkdctl_at(&self.version.program);
+        let output = command.args(arguments).output().map_err(|error| format!("cdkdctl: {error}"))?;
+
+        if !output.status.success() {
+            return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    fn picture(&self) -> Result<Picture> {
+        Picture::take(self.aws.api(), &self.installation)
+    }
+
+    /// Returns the picture after a step that has to change it. Otherwise a return to the earlier one would show nothing.
+    fn picture_changed_since(&self, earlier: &Picture) -> Result<Picture> {
+        let picture = self.picture()?;
+        if picture == *earlier { Err("the last command has changed nothing".to_owned()) } else { Ok(picture) }
+    }
+
+    fn check_picture(&self, expected: &Picture, step: &str) -> Result<()> {
+        let changes = self.picture()?.changes_since(expected);
+        if !changes.is_empty() {
+            return Err(format!("after {step}:\n  {}", changes.join("\n  ")));
+        }
+        println!("ok  the services show what is expected after {step}");
+        Ok(())
+    }
+}
+
+impl Sample {
+    fn assembly(self, variant: &str) -> Result<String> {
+        Ok(cdk::complete_assembly(&format!("tests/apps/{}/{variant}", self.name))?)
+    }
+}
+
+/// Writes an assembly whose deploy changes each queue, adds another one, and then fails.
+fn failing_assembly() -> Result<String> {
+    let folder = FAILING.assembly(FIRST)?;
+    let path = workspace::root().join(&folder).join("WebApp.template.json");
+    let mut template = read_json(&path)?;
+
+    let resources = template["Resources"].as_object_mut().ok_or("the template has no resources")?;
+    for queue in resources.values_mut().filter(|resource| resource["Type"] == "AWS::SQS::Queue") {
+        queue["Properties"]["DelaySeconds"] = json!(7);
+    }
+    resources.insert("Added".to_owned(), json!({ "Type": "AWS::SQS::Queue" }));
+    add_failing_end(&mut template);
+
+    fs::write(&path, template.to_string()).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(folder)
+}
+
+fn read_json(path: &Path) -> Result<Value> {
+    let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    text.parse().map_err(|error| format!("{}: {error}", path.display()))
+}
