@@ -15,6 +15,7 @@ mod large_run;
 mod layered;
 mod publish;
 mod references;
+mod requests;
 mod rewrite;
 mod scrub;
 mod stacks;
@@ -55,6 +56,9 @@ enum Bench {
     Deploy {
         /// What to measure; by default everything
         parts: Vec<Deploys>,
+        /// The revision beside which the part `requests` counts
+        #[arg(long, value_name = "REVISION")]
+        against: Option<String>,
     },
     /// A search for changes in 10,000 stacks: time, requests, reads a second
     Drift,
@@ -99,6 +103,8 @@ enum Deploys {
     Watch,
     /// From the failure of a deploy until the old code is live
     Undo,
+    /// The requests of an ordinary deploy
+    Requests,
     /// Twelve stacks in a branching graph
     Graph,
     /// Up to 100 stacks that have not changed
@@ -117,7 +123,7 @@ enum Deploys {
     Cost,
 }
 
-fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
+fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String> {
     cdkd_build::use_release_programs()?;
     let parts = if parts.is_empty() { Deploys::value_variants() } else { parts };
     let measure = |part: &Deploys| match part {
@@ -125,6 +131,7 @@ fn deploys(parts: &[Deploys]) -> Result<Vec<Row>, String> {
         Deploys::Everyday => everyday::measure(),
         Deploys::Watch => watch::measure(),
         Deploys::Undo => undo::measure(),
+        Deploys::Requests => requests::measure(against),
         Deploys::Graph => graph::branching(),
         Deploys::Unchanged => graph::unchanged(),
         Deploys::Large => graph::large(),
@@ -146,7 +153,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
             .map(|measure| measure())
             .collect::<Result<Vec<_>, _>>()?
             .concat(),
-        Bench::Deploy { parts } => deploys(parts)?,
+        Bench::Deploy { parts, against } => deploys(parts, against.as_deref())?,
         Bench::Drift => drift::measure()?,
         Bench::Start => start::measure()?,
         Bench::References => references::measure()?,
