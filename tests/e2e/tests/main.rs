@@ -69,6 +69,7 @@ mod providers;
 mod proxy_stacks;
 mod publish;
 mod races;
+mod readme;
 mod records;
 mod references;
 mod refusals;
