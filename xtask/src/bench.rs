@@ -50,7 +50,7 @@ enum Bench {
     Start,
     /// Assets: rewrite and audit of references; publishing, compared with bare calls; clean-up; memory
     Assets,
-    /// The demo, the package, a change and `.ci/run`, each in a fresh clone of the last commit
+    /// The demo, the package, a change and the tests, each in a fresh clone of the last commit
     Build(build::Arguments),
     /// Deploys with release builds, most on an emulator that takes as long as AWS
     Deploy {

@@ -57,7 +57,7 @@ enum Command {
     TryUpgrade(try_upgrade::Arguments),
     /// Deploys and destroys applications on an emulator, and shows which came through
     Apps(apps::Arguments),
-    /// Runs every test and every check of the files beside the code
+    /// Runs the quick tests, or with `--all` every test and every check of the files beside the code
     #[command(disable_help_flag = true)]
     Test {
         #[arg(allow_hyphen_values = true)]

@@ -478,6 +478,13 @@ fn no_manifest_hides_a_test() {
         let manifests = grep(setting, "--include=Cargo.toml functions shared tests xtask");
         assert!(manifests.contains("functions/"));
         for manifest in manifests.lines() {
+            // `cargo xtask test` builds each `[[test]]`, whatever it says.
+            let text = fs::read_to_string(workspace::root().join(manifest)).unwrap();
+            let mut tables = text.split("\n[").filter(|table| !table.starts_with("[test]]"));
+            if !tables.any(|table| table.contains(&setting.replace('^', "\n"))) {
+                continue;
+            }
+
             assert_eq!(grep(test, &manifest.replace("Cargo.toml", "src")), "", "{manifest}");
         }
     }

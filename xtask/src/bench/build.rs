@@ -13,7 +13,7 @@ use super::Row;
 #[derive(clap::Args)]
 pub struct Arguments {
     /// What to measure
-    #[arg(default_values = ["demo", "package", "change", "ci"])]
+    #[arg(default_values = ["demo", "package", "change", "test"])]
     cases: Vec<Case>,
     /// Also measures this revision, and prints the ratios
     #[arg(long, value_name = "REVISION")]
@@ -30,18 +30,31 @@ enum Case {
     Change,
     /// `cargo xtask test`
     Test,
+    /// `cargo xtask test --all`, or the test command of a revision that has only one
+    TestAll,
     /// `.ci/run`
     Ci,
 }
 
+/// How many times as long as the demo the quick tests may take.
+const DEMOS_PER_TEST: f64 = 2.0;
 const CORE_TESTS: &str = "cargo test --quiet --package cdkd-core --lib";
 
 pub fn measure(arguments: &Arguments) -> Result<Vec<Row>, String> {
     // Shared emulators end after their tests. Their processor time counts only if this process waits for them.
     set_child_subreaper(Some(getpid())).map_err(|error| error.to_string())?;
+
     let mut rows = Vec::new();
+    let mut demo = None;
+    let mut quick_tests = None;
     for &case in &arguments.cases {
         let now = in_fresh_clone(case, "HEAD")?;
+        match case {
+            Case::Demo => demo = Some(now[0]),
+            Case::Test => quick_tests = Some(now[0]),
+            _ => {}
+        }
+
         let before =
             arguments.against.as_deref().map(|revision| in_fresh_clone(case, revision)).transpose()?;
         for (at, clock) in ["elapsed", "processor"].into_iter().enumerate() {
@@ -49,6 +62,10 @@ pub fn measure(arguments: &Arguments) -> Result<Vec<Row>, String> {
             rows.push(Row::new(&name, now[at], "s"));
             rows.extend(before.map(|before| Row::new(format!("{name}, ratio"), now[at] / before[at], "")));
         }
+    }
+
+    if let (Some(demo), Some(quick_tests)) = (demo, quick_tests) {
+        rows.push(Row::new("test compared with demo", quick_tests / demo, "").below(DEMOS_PER_TEST));
     }
     Ok(rows)
 }
@@ -63,6 +80,7 @@ fn in_fresh_clone(case: Case, revision: &str) -> Result<[f64; 2], String> {
         Case::Demo => "cargo xtask demo",
         Case::Package => "cargo xtask package",
         Case::Test => "cargo xtask test",
+        Case::TestAll => "cargo xtask test $(cargo xtask test --help | grep -m1 -o -e --all)",
         Case::Ci => ".ci/run",
         Case::Change => {
             shell(&clone, &format!("{CORE_TESTS} --no-run"))?;
