@@ -13,6 +13,9 @@ permissions:
   contents: read
 
 jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+
   functions:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
@@ -21,6 +24,7 @@ jobs:
       - if: github.ref_type == 'tag'
         run: infra/release.sh check "$GITHUB_REF_NAME"
       - run: cargo xtask package --samples
+      - run: python3 infra/smoke_test.py functions target/package
       - uses: actions/upload-artifact@v4
         with:
           name: package
@@ -49,7 +53,10 @@ jobs:
           name: package
           path: target/package
       - run: cargo xtask package --archive --reuse
-      - run: target/archive/cdkdctl/cdkdctl --version
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: python infra/smoke_test.py command "target/archive/cdkdctl/cdkdctl${{ runner.os == 'Windows' && '.exe' || '' }}"
       - uses: actions/upload-artifact@v4
         with:
           name: cdkdctl-${{ matrix.system }}
@@ -61,7 +68,7 @@ jobs:
   publish:
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
-    needs: command
+    needs: [tests, command]
     timeout-minutes: 10
     permissions:
       contents: write
@@ -79,7 +86,7 @@ jobs:
   npm:
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
-    needs: command
+    needs: [tests, command]
     timeout-minutes: 10
     permissions:
       contents: read

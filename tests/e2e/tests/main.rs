@@ -92,6 +92,7 @@ mod shown_plans;
 mod sign_in;
 mod single_resource_stacks;
 mod slow_days;
+mod smoke_test;
 mod snapshots;
 mod stack_roles;
 mod standby;
