@@ -41,6 +41,26 @@ fn a_feature_that_is_merged_again_gets_its_retained_resources_back() {
 }
 
 #[test]
+fn a_named_secret_returns_with_its_value() {
+    let world = world();
+    let properties = json!({ "Name": "merged-token", "GenerateSecretString": {} });
+    let secret = retained(resource("AWS::SecretsManager::Secret", &properties));
+    let feature = || stack("MergedSecret", json!({ "Token": secret }));
+    let value = || {
+        let request = json!({ "SecretId": world.physical_id("MergedSecret", "Token") });
+        world.aws.api().json(Json::SecretsManager, "GetSecretValue", &request).unwrap()["SecretString"].take()
+    };
+
+    world.deploy(feature());
+    let first = value();
+    world.deploy(stack("MergedSecret", json!({})));
+    world.deploy(feature());
+
+    assert!(first.is_string());
+    assert_eq!(value(), first);
+}
+
+#[test]
 fn the_hint_names_a_resource_that_was_deleted_by_hand_and_reverts_only_its_stack() {
     let world = world();
     let api = world.aws.api();

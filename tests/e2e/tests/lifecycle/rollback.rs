@@ -5,8 +5,8 @@ use cdkd_fault_proxy::FaultRule;
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use super::outside::{grants, make_role};
-use super::resources::{RECEIVE, SEND, allow, malformed_policies, policy, resource, trust};
+use super::outside::{endpoints, grants, make_role};
+use super::resources::{RECEIVE, SEND, allow, malformed_policies, policy, resource, subscription, trust};
 use super::runs::{check_rolled_back, roll_back};
 use crate::adopt::{adopt, deploy_with_cloudformation};
 
@@ -94,4 +94,21 @@ fn what_a_replacement_deletes_first_comes_back_or_is_named_as_lost() {
     }
     world.deploy(app("old-filter", "Count"));
     assert_eq!(filters(), ["old-filter"]);
+}
+
+#[test]
+fn a_create_whose_repeat_is_refused_after_a_lost_response_is_undone() {
+    let world = world();
+    let mut resources = json!({ "Topic": resource("AWS::SNS::Topic", &json!({})) });
+    world.deploy(Stack::with("LostSubscribe", &resources));
+    let topic = world.physical_id("LostSubscribe", "Topic");
+
+    let subscribe = || FaultRule::on("sns", "Subscribe");
+    let lost = world.rule(subscribe().nth(1).answer_after(500, "InternalError", "lost"));
+    let _refused = world.rule(subscribe().nth(2).times(999).answer(400, "ValidationError", "refused"));
+    resources["Subscription"] = subscription(&topic, "lost-subscribe");
+    world.try_deploy(Stack::with("LostSubscribe", &resources)).refused("ProvisioningFailed");
+
+    assert_eq!(lost.fired(), 1);
+    assert_eq!(endpoints(world.aws.api(), &topic), [""; 0]);
 }
