@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::app::{Edit, Slot, StackName, is_default};
 use crate::aws::faults::Fault;
-use crate::lifecycle::Change;
+use crate::aws::lambda::Tuning;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct History {
@@ -33,9 +33,6 @@ pub struct History {
     /// Whether the apps read a [secret with settings](crate::aws::settings), and have to stay unchanged after a night of upkeep.
     #[serde(default, rename = "readsSettings")]
     pub reads_settings: bool,
-    /// The family of resource types, if the history is about the [lifecycle](crate::lifecycle) of resources.
-    #[serde(default)]
-    pub family: Option<usize>,
     pub steps: Vec<Step>,
 }
 
@@ -51,7 +48,6 @@ impl fmt::Display for History {
             ("onlyMoves", json!(self.only_moves.then_some(true))),
             ("hasSlowResources", json!(self.has_slow_resources.then_some(true))),
             ("readsSettings", json!(self.reads_settings.then_some(true))),
-            ("family", json!(self.family)),
         ];
         for (name, value) in settings.iter().filter(|(_, value)| !value.is_null()) {
             write!(f, " \"{name}\": {value},")?;
@@ -74,6 +70,22 @@ pub struct Step {
     /// Whether the team deploys the old app or the corrected one at once if the run fails.
     #[serde(rename = "seeksWayOn", skip_serializing_if = "is_default")]
     pub seeks_way_on: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tuning: Tuning,
+    /// What happens to the things before the run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub before: Vec<Interference>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Interference {
+    /// Another tool tags all things that can have tags.
+    Tag,
+    /// A stack of the other app imports the exports of the things, and is destroyed after the run.
+    Import,
+    /// The policies get the resource states that they have after an adoption from CloudFormation. These list no parts.
+    ForgetParts,
 }
 
 /// A second run, which starts while the first is at work.
@@ -92,8 +104,8 @@ pub struct Overlap {
 pub enum Action {
     #[default]
     Nothing,
-    /// The only action of a history about the lifecycle of resources.
-    Change(Change),
+    /// Other people make resources with names that [things](crate::app::things) may want, and the parents of some.
+    CreateForeignThings,
     Deploy(Deploy),
     /// Saves the plan of a deploy.
     Plan(Deploy),
@@ -209,7 +221,10 @@ pub struct Deploy {
     pub tag: Option<u8>,
     #[serde(skip_serializing_if = "is_default")]
     pub notifies: bool,
-    /// Whether queues of nobody are taken over if the app has their names.
+    /// The things whose data may go, as a hint has named them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lost_things: Vec<String>,
+    /// Whether queues and things of nobody are taken over if the app has their names.
     #[serde(skip_serializing_if = "is_default")]
     pub adopts_resources: bool,
     /// Whether a dry run comes first, with which the deploy is compared.

@@ -6,7 +6,6 @@ mod aws;
 mod check;
 mod generate;
 mod history;
-mod lifecycle;
 mod others;
 mod play;
 mod release;
@@ -156,7 +155,7 @@ impl Search {
             Subject::Apps => generate::history(seed, &self.without),
             Subject::Moves => generate::moves::history(seed),
             Subject::FirstDeploys => generate::first::history(seed),
-            Subject::Lifecycle => lifecycle::generate::history(seed),
+            Subject::Lifecycle => generate::lifecycle::history(seed),
         };
         History { switched_off: self.switched_off, ..history }
     }

@@ -1,5 +1,7 @@
 //! What CloudFormation, the cdkd command line tool and earlier versions of cdkd do beside cdkd.
 
+pub mod things;
+
 use serde_json::{Map, Value, json};
 
 use crate::app::{Export, Kind, Resource, SLOTS, STACKS, Source, Stack, StackName, is_nested};

@@ -1,9 +1,10 @@
 //! Plays a history: turns each action into the input of a run, runs it, and has it checked.
 
 mod adoptions;
-pub mod laws;
+mod laws;
 mod moves;
 mod rollbacks;
+mod things;
 mod way_on;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,8 @@ use serde_json::{Value, json};
 use crate::app::{Apps, Edit, Kind, STACKS, Slot, Source, Stack, StackName, app_of, is_nested};
 use crate::aws::cloud::queue_url;
 use crate::aws::faults::{Fault, Faults};
+use crate::aws::lambda::Tuning;
+use crate::aws::types::identifier_in;
 use crate::aws::{ACCOUNT, ALARM, Account, REGION, UPLOADS_BUCKET, region_of};
 use crate::check::{Checker, Invariant, Reason, Violation};
 use crate::history::{Action, Adopt, Deploy, Destroy, History, Redeploy, Rollback, Step};
@@ -22,7 +25,7 @@ use crate::others::{self, Addition};
 use crate::rollback::Past;
 use crate::run::{Command, Intent, Run, Settings};
 use crate::synthesis::{self, TAG, WORD};
-use crate::{Coverage, lifecycle, release, runtime};
+use crate::{Coverage, release, runtime};
 
 const DAY: Duration = Duration::from_hours(25);
 
@@ -49,9 +52,6 @@ struct Player<'a> {
 
 /// Plays the steps, and with `finishes` also looks for a dead end after them.
 pub async fn play(account: &Account, history: &History, finishes: bool) -> Result<Coverage, Violation> {
-    if let Some(family) = history.family {
-        return Box::pin(lifecycle::play::play(account, history, family)).await;
-    }
     let coverage = Coverage { histories: 1, ..Coverage::default() };
     let mut player = Player {
         account,
@@ -82,10 +82,13 @@ pub async fn play(account: &Account, history: &History, finishes: bool) -> Resul
     for outcome in &player.checker.early_outcomes {
         *player.coverage.ends.entry(format!("Early start {outcome}")).or_default() += 1;
     }
+    for outcome in &player.checker.things.outcomes {
+        *player.coverage.ends.entry(format!("Things {outcome}")).or_default() += 1;
+    }
     Ok(player.coverage)
 }
 
-pub async fn perform(intent: Intent) -> Run {
+async fn perform(intent: Intent) -> Run {
     match intent.machine {
         "deploy" | "destroy" | "drift" | "plan" | "scrub" => Run::execute(intent).await,
         _ => Run::invoke(intent).await,
@@ -104,7 +107,10 @@ impl Player<'_> {
     async fn step(&mut self, step: &Step) -> Result<(), Violation> {
         self.apps.edit(&step.edits);
         let failed_app = self.failed_app.take();
-        let Some(intent) = self.prepare(&step.action).await? else { return Ok(()) };
+        let importer = Box::pin(self.interfere(step)).await?;
+        let Some(intent) = self.prepare(&step.action).await? else {
+            return Box::pin(self.destroy_importer(importer)).await;
+        };
         let mut beside = None;
         if let Some(overlap) = &step.beside {
             self.apps.edit(&overlap.edits);
@@ -117,9 +123,16 @@ impl Player<'_> {
             _ => app.and_then(|app| self.live_app(app)),
         };
 
+        self.account.lambda.tune(step.tuning);
         let (run, _) = self.run(intent.clone(), beside, &step.faults).await?;
+        self.account.lambda.tune(Tuning::default());
+        Box::pin(self.destroy_importer(importer)).await?;
         Box::pin(self.run_started()).await?;
-        if run.intent.changes_resources() && !run.has_succeeded() && step.beside.is_none() {
+
+        // A destroy that has retained a thing leaves its name taken, as in CloudFormation.
+        let has_retained = run.intent.command == Command::Destroy
+            && run.intent.stacks.iter().any(|stack| self.checker.things.has_retained(*stack));
+        if run.intent.changes_resources() && !run.has_succeeded() && step.beside.is_none() && !has_retained {
             self.failed_app = old_app;
         }
         if step.seeks_way_on {
@@ -254,7 +267,7 @@ impl Player<'_> {
             if stacks.is_empty() { None } else { intent.map(|intent| Intent { stacks, ..intent }) }
         };
         Ok(match action {
-            Action::Nothing | Action::Change(_) => None,
+            Action::Nothing => None,
             Action::Deploy(deploy) => {
                 let intent = self.deploy(deploy);
                 self.previewed(intent, deploy.is_planned && !deploy.options.publish_only).await?
@@ -320,7 +333,10 @@ impl Player<'_> {
                 }
                 None
             }
-            Action::CdkDeploy(_) | Action::ToolDeploy(..) | Action::ImportInCloudFormation(_) => {
+            Action::CdkDeploy(_)
+            | Action::ToolDeploy(..)
+            | Action::ImportInCloudFormation(_)
+            | Action::CreateForeignThings => {
                 self.account.faults.take();
                 if let Some(intent) = self.let_others_act(action) {
                     self.check(&[Run { intent, ..Run::default() }]).await?;
@@ -420,6 +436,10 @@ impl Player<'_> {
                 others::import_in_cloudformation(self.account, count);
                 return Some(Intent { command: Command::Other, ..Intent::default() });
             }
+            Action::CreateForeignThings => {
+                others::things::create_foreign(self.account);
+                return Some(Intent { command: Command::Other, ..Intent::default() });
+            }
             _ => return None,
         };
         Some(Intent {
@@ -504,6 +524,12 @@ impl Player<'_> {
                 }
             }
         }
+        let adopted_things =
+            if deploy.adopts_resources { self.adoptable_things(&app, &stacks) } else { BTreeMap::new() };
+        for ((name, logical_id), id) in &adopted_things {
+            existing[name.to_string()][logical_id] = json!(identifier_in(id));
+        }
+        let losses: Vec<_> = may_lose.iter().map(|(address, _)| address).chain(&deploy.lost_things).collect();
         let parameter = deploy.parameter.map(|number| format!("p{number}"));
         let moves = deploy.moves_equal || !mapping.is_empty();
         let owner = if deploy.is_guest { "guest" } else { "app" };
@@ -517,7 +543,7 @@ impl Player<'_> {
             "parameters": parameter.as_ref().map(|word| json!({ "*": { WORD: word } })),
             "stackTags": deploy.tag.map(|tag| json!({ TAG: format!("t{tag}") })),
             "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
-            "recreate": recreate.as_ref().map(|pair| [&pair.0]), "allowDataLoss": may_lose.as_ref().map(|pair| [&pair.0]),
+            "recreate": recreate.as_ref().map(|pair| [&pair.0]), "allowDataLoss": losses,
             "appName": app_name, "prune": deploy.prunes, "noEarlyCreates": deploy.no_early_creates,
             "expireIn": deploy.expires.then_some("1h"), "startedBy": format!("team-{}", deploy.app),
             "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),
@@ -552,6 +578,7 @@ impl Player<'_> {
             }),
             prunes: deploy.prunes,
             dependencies: if named.is_empty() { BTreeSet::new() } else { &stacks - &named },
+            adopted_things: adopted_things.into_iter().map(|((name, _), id)| (id, name)).collect(),
             is_auto: deploy.moves_equal,
             has_alarm: deploy.alarm == Some(true),
             is_alarm_early: deploy.is_alarm_early,
@@ -691,8 +718,12 @@ impl Player<'_> {
         let of_tool = self.those(&STACKS, |seen| seen.is_of_newer_tool).into_iter().collect();
         let adopt = Adopt { stacks: of_tool, ..Adopt::default() };
         self.step(&Step { action: Action::Adopt(adopt), ..Step::default() }).await?;
-        for app in [0, 1] {
-            self.deploy_last_or_the_one_before(app).await?;
+        if self.checker.things.is_empty() {
+            for app in [0, 1] {
+                self.deploy_last_or_the_one_before(app).await?;
+            }
+        } else {
+            Box::pin(self.check_things_stay_unchanged()).await?;
         }
         self.account.tell(|| "---- everything is destroyed".to_owned());
         self.checker.remove_stacks_of_cloudformation(self.account);

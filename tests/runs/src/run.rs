@@ -88,6 +88,8 @@ pub struct Intent {
     pub recreate: Option<(StackName, Slot)>,
     /// The physical ids of the resources that it takes over, with their stacks.
     pub adopted: BTreeMap<String, StackName>,
+    /// The same for things, by their ids in the cloud.
+    pub adopted_things: BTreeMap<String, StackName>,
     /// The physical ids of the resources that are to stay in AWS.
     pub kept: BTreeSet<String>,
     /// The physical id of a queue that may go although the loss of other data is refused.

@@ -1,5 +1,7 @@
 //! Writes stacks as the CDK does: templates, nested templates, assets and their manifests.
 
+pub mod things;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::digest::Digest;
@@ -12,6 +14,7 @@ use crate::aws::cloud::{
     self, ALIAS, CUSTOM, FUNCTION, LAYER, PARAMETER, POWERLESS, QUEUE, TOO_LONG, function_arn,
 };
 use crate::aws::cloudformation::{NESTED, macros};
+use crate::aws::functions::set;
 use crate::aws::lambda::EXEC_ROLE;
 use crate::aws::{ACCOUNT, CDK_BUCKET, LEAKED, REGION, account, reference_to, region_of, role_arn, settings};
 
@@ -22,6 +25,8 @@ pub const DEFAULT_WORD: &str = "p0";
 pub const VERSION: &str = "Version";
 /// The tag that a stack may have.
 pub const TAG: &str = "team";
+/// The logical id of the resource that AWS refuses.
+pub const BROKEN: &str = "Broken";
 /// The value of [`Source::Nothing`].
 pub const NOTHING: &str = "nothing";
 
@@ -69,6 +74,9 @@ impl<'s> Templates<'s> {
                 templates.add_alias(*slot, resource);
             }
         }
+        if let Some(things) = &stack.things {
+            templates.include(&things::template(things));
+        }
         if account().reads_settings.get() {
             templates.add_outputs_of_settings_and_handlers();
         }
@@ -96,7 +104,7 @@ impl<'s> Templates<'s> {
                 .into_iter()
                 .flat_map(|resources| resources.keys().cloned())
                 .collect();
-            templates.root["Resources"]["Broken"] = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": TOO_LONG }, "DependsOn": others });
+            templates.root["Resources"][BROKEN] = json!({ "Type": QUEUE, "Properties": { "VisibilityTimeout": TOO_LONG }, "DependsOn": others });
         }
         if let Some(optional) = &stack.optional {
             templates.add_optional(optional);
@@ -118,6 +126,13 @@ impl<'s> Templates<'s> {
 
     const fn of(&mut self, is_nested: bool) -> &mut Value {
         if is_nested { &mut self.nested } else { &mut self.root }
+    }
+
+    /// Adds the entries of another template to the sections of the root template.
+    fn include(&mut self, template: &Value) {
+        for (section, entries) in template.as_object().into_iter().flatten() {
+            set(&mut self.root[section], entries);
+        }
     }
 
     fn add_outputs_of_settings_and_handlers(&mut self) {

@@ -110,6 +110,7 @@ fn p2_p11_p32_the_invariants_of_the_lifecycle_hold() {
     }
     assert!(coverage.ends["unchanged after a night of upkeep"] >= 600, "{:?}", coverage.ends);
     for end in ["deployed", "destroyed", "rolledBack", "failed", "deletesPending", "stopped", "refused"] {
+        let end = &format!("Things {end}");
         assert!(
             coverage.ends.get(end).is_some_and(|runs| *runs >= 5),
             "few runs end as `{end}`: {:?}",

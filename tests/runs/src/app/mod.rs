@@ -3,11 +3,14 @@
 //! The stacks `A`, `B` and `C` belong to the first app, `D` and `E` to the second. A stack needs only stacks before it, and
 //! a resource refers only to those in lower slots, so there are no cycles.
 
+pub mod things;
 mod valid;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+
+use self::things::{Letter, Thing, Things};
 
 pub type StackName = char;
 /// The place of a resource in its stack.
@@ -233,6 +236,8 @@ pub enum Setting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stack {
     pub resources: BTreeMap<Slot, Resource>,
+    /// A stack that has ever had things stays in its app without them.
+    pub things: Option<Things>,
     pub exports: BTreeMap<String, Export>,
     /// The outputs that other stacks may read, by their numbers.
     pub outputs: BTreeMap<u8, Source>,
@@ -296,7 +301,10 @@ impl Stack {
     /// Whether the imitations of CloudFormation and of the cdkd command line tool know all that it has.
     pub fn is_basic(&self) -> bool {
         let is_known = |resource: &Resource| matches!(resource.kind, Kind::Queue | Kind::Param | Kind::Layer);
-        self.resources.values().all(is_known) && self.reads().is_empty() && self.optional.is_none()
+        self.resources.values().all(is_known)
+            && self.reads().is_empty()
+            && self.optional.is_none()
+            && self.things.is_none()
     }
 
     /// Returns the class of a value, or `None` if it refers to nothing.
@@ -325,6 +333,8 @@ pub enum Edit {
     Remove(StackName, Slot),
     /// Moves a resource to a free slot. What refers to it in its stack, and the exports and outputs that name it, go along.
     Move((StackName, Slot), (StackName, Slot)),
+    /// Sets or removes the thing with this letter.
+    Thing(StackName, Letter, Option<Thing>),
     /// Gives a stack the name of one that the app does not have.
     Rename(StackName, StackName),
     /// Lets this stack have an export, and no other.
@@ -385,11 +395,20 @@ impl Apps {
         self.stacks.entry(name).or_default()
     }
 
+    pub fn things(&mut self, name: StackName) -> &mut Things {
+        self.stack(name).things.get_or_insert_with(|| Things::new(name))
+    }
+
     fn edit_once(&mut self, edit: &Edit) {
         match edit.clone() {
             Edit::Put(stack, slot, resource) => drop(self.stack(stack).resources.insert(slot, resource)),
             Edit::Remove(stack, slot) => drop(self.stack(stack).resources.remove(&slot)),
             Edit::Move((from, old), (to, new)) => self.move_resource(from, old, to, new),
+            Edit::Thing(stack, letter, thing) => {
+                let declared = &mut self.things(stack).declared;
+                declared.remove(&letter);
+                declared.extend(thing.map(|thing| (letter, thing)));
+            }
             Edit::Rename(from, to) => {
                 if self.stack(to).resources.is_empty() {
                     *self.stack(to) = std::mem::take(self.stack(from));

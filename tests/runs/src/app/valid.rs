@@ -12,7 +12,7 @@ impl Apps {
         for (name, stack) in self.stacks.iter().filter(|(name, _)| app_of(**name) == app) {
             let stack = if self.abroad == Some(*name) { &without_regional_parts(stack) } else { stack };
             let stack = Synthesis { apps: self, earlier: &valid, name: *name }.stack(stack);
-            if !stack.resources.is_empty() {
+            if !stack.resources.is_empty() || stack.things.is_some() {
                 valid.insert(*name, stack);
             }
         }

@@ -1,11 +1,13 @@
-//! The resources of the account: queues, parameters, layers, functions with their versions and aliases, and custom resources. The
-//! cloud knows who has changed each, which cdkd cannot see.
+//! The resources of the account. The cloud knows who has changed each, which cdkd cannot see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
 use super::functions::target_of;
+use super::types::{
+    self, KEYED, ROLE, ROLE_POLICY, SUBSCRIPTION, WITH_DISTINCT_IDS, identifier_in, schema_of,
+};
 use super::{ACCOUNT, REGION, SECOND_REGION, account};
 use crate::runtime;
 
@@ -89,11 +91,17 @@ impl Resource {
         self.properties.get(CAPTURED).cloned().unwrap_or_else(own)
     }
 
+    pub fn parent(&self) -> Option<String> {
+        types::parent(&self.type_name, &self.properties)
+    }
+
+    /// Whether the resource with this id has a [unique name](types::unique_name).
+    pub fn has_name(&self, id: &str, name: &str) -> bool {
+        identifier_in(id) == name || self.properties["Endpoint"] == name
+    }
+
     pub fn tags(&self) -> BTreeMap<String, Value> {
-        let tags = &self.properties["Tags"];
-        let listed = tags.as_array().into_iter().flatten();
-        let listed = listed.map(|tag| (text(tag, "Key").to_owned(), tag["Value"].clone()));
-        listed.chain(tags.as_object().cloned().unwrap_or_default()).collect()
+        types::tags(&self.properties)
     }
 
     pub fn attribute(&self, id: &str, name: &str) -> Value {
@@ -107,20 +115,32 @@ impl Resource {
         }
     }
 
-    /// Returns the resource as Cloud Control shows it.
-    pub fn model(&self, id: &str) -> Value {
+    fn model(&self, id: &str) -> Value {
         let (attributes, hidden): (&[&str], _) = match self.type_name.as_str() {
             QUEUE => (&["Arn", "QueueUrl"], ""),
             PARAMETER => (&["Arn"], "Description"),
             FUNCTION => (&["Arn"], "Code"),
             VERSION => (&["FunctionArn", "Version"], CAPTURED),
             ALIAS => (&["AliasArn"], ""),
-            _ => (&["LayerVersionArn"], "Content"),
+            LAYER => (&["LayerVersionArn"], "Content"),
+            CUSTOM | KEYED => return json!({}),
+            _ => return self.model_by_schema(id),
         };
         let mut model = self.properties.as_object().cloned().unwrap_or_default();
         model.shift_remove(hidden);
         model.extend(attributes.iter().map(|name| ((*name).to_owned(), self.attribute(id, name))));
         Value::Object(model)
+    }
+
+    fn model_by_schema(&self, id: &str) -> Value {
+        let schema = schema_of(&self.type_name);
+        let mut model = self.properties.clone();
+
+        schema.strip_write_only(&mut model);
+        for path in &schema.read_only {
+            model[path.top()] = json!(identifier_in(id));
+        }
+        model
     }
 }
 
@@ -164,6 +184,8 @@ pub struct Change {
     pub users: Vec<String>,
     /// The resource as it was just before.
     pub found: Option<Resource>,
+    /// The resource as it was just after, unless the change was a delete or was refused.
+    pub left: Option<Resource>,
     /// The serial of the resource, or why the change was refused.
     pub result: Result<u64, Refusal>,
 }
@@ -178,13 +200,16 @@ pub enum Refusal {
     NoAsset,
     /// The function that handles a custom resource does not exist.
     NoHandler,
-    /// An alias names the version.
+    /// An alias names the version, or the role has policies.
     InUse,
+    NotUpdatable,
+    /// A patch does not fit the model.
+    ValidationException,
 }
 
 #[derive(Clone, Default)]
 pub struct Cloud {
-    /// The resources by their physical ids.
+    /// The resources by their [ids](types::id_of).
     pub resources: BTreeMap<String, Resource>,
     /// The changes since the last check.
     pub changes: Vec<Change>,
@@ -200,6 +225,7 @@ pub struct Cloud {
 }
 
 impl Cloud {
+    /// Makes a resource, and returns its id.
     pub fn create(
         &mut self,
         actor: &Actor,
@@ -208,35 +234,22 @@ impl Cloud {
     ) -> Result<String, Refusal> {
         self.serial += 1;
         let serial = self.serial;
-        let name = match type_name {
-            QUEUE => "QueueName",
-            PARAMETER | ALIAS | CUSTOM => "Name",
-            FUNCTION | VERSION => "FunctionName",
-            _ => "LayerName",
-        };
-        if properties[name].is_null() {
-            properties[name] = json!(format!("generated-{serial}"));
-        }
-        let id = match type_name {
-            QUEUE => queue_url(actor.region(), text(&properties, name)),
-            PARAMETER | FUNCTION | CUSTOM => text(&properties, name).to_owned(),
-            VERSION => format!("{}:{serial}", function_arn(text(&properties, name))),
-            ALIAS => {
-                format!("{}:{}", function_arn(text(&properties, "FunctionName")), text(&properties, name))
-            }
-            _ => format!("{LAYER_ARN}{}:{serial}", text(&properties, name)),
-        };
+        let id = new_id(actor, type_name, &mut properties, serial);
+
         let function = text(&properties, "FunctionName").to_owned();
         if type_name == VERSION {
             properties[CAPTURED] =
                 self.resources.get(&function).map(Resource::configuration).unwrap_or_default();
         }
+
         let content = &properties["Content"];
+        let parent = types::parent(type_name, &properties);
         let refusal = if self.resources.contains_key(&id)
+            || type_name == SUBSCRIPTION && self.namesake(type_name, &properties).is_some()
             || type_name == VERSION && self.current_version(&function).is_some()
         {
             Some(Refusal::AlreadyExists)
-        } else if type_name == VERSION && properties[CAPTURED].is_null() {
+        } else if parent.is_some_and(|parent| !self.resources.contains_key(&parent)) {
             Some(Refusal::NotFound)
         } else if type_name == LAYER
             && account().s3.borrow().current(text(content, "S3Bucket"), text(content, "S3Key")).is_none()
@@ -245,8 +258,55 @@ impl Cloud {
         } else {
             None
         };
+
         let resource = Resource { serial, type_name: type_name.to_owned(), properties };
         self.change(actor, Operation::Create, &id, refusal.map_or(Ok(resource), Err)).map(|()| id)
+    }
+
+    /// Makes a resource, or overwrites the one that has its name. Returns its id.
+    pub fn put(&mut self, actor: &Actor, type_name: &str, properties: Value) -> Result<String, Refusal> {
+        match self.namesake(type_name, &properties) {
+            Some(id) => self.update(actor, &id, |known| *known = properties).map(|()| id),
+            None => self.create(actor, type_name, properties),
+        }
+    }
+
+    /// Returns the id of the resource that has the name of one with these properties.
+    pub fn namesake(&self, type_name: &str, properties: &Value) -> Option<String> {
+        let name = types::unique_name(type_name, properties)?;
+        let mut all = self.all_of(type_name);
+
+        let found = all.find(|(id, resource)| resource.has_name(id, &name));
+        found.map(|(id, _)| id.clone())
+    }
+
+    pub fn all_of(&self, type_name: &str) -> impl Iterator<Item = (&String, &Resource)> {
+        self.resources.iter().filter(move |(_, resource)| resource.type_name == type_name)
+    }
+
+    /// Returns a resource as a read shows it.
+    pub fn model(&self, id: &str) -> Option<Value> {
+        let resource = self.resources.get(id)?;
+        let mut model = resource.model(id);
+
+        let policies = if resource.type_name == ROLE { self.policies(identifier_in(id)) } else { Vec::new() };
+        if !policies.is_empty() {
+            model["Policies"] = policies.into();
+        }
+        Some(model)
+    }
+
+    /// Returns the inline policies of a role.
+    pub fn policies(&self, role: &str) -> Vec<Value> {
+        let mut policies = Vec::new();
+        for (_, Resource { properties, .. }) in self.all_of(ROLE_POLICY) {
+            if properties["RoleName"] == role {
+                policies.push(json!({
+                    "PolicyName": properties["PolicyName"], "PolicyDocument": properties["PolicyDocument"],
+                }));
+            }
+        }
+        policies
     }
 
     /// Returns whether Lambda is still applying an update of a function.
@@ -321,10 +381,16 @@ impl Cloud {
         if let Some(refusal) = self.objection(actor, operation, id, resource.as_ref().ok()) {
             resource = Err(refusal);
         }
+        if let Ok(resource) = &mut resource {
+            drop_defaults(&mut resource.properties);
+        }
+
         account().tell(|| {
-            let end = resource
-                .as_ref()
-                .map_or_else(|why| format!("{why:?}"), |resource| resource.value().to_owned());
+            let end = match &resource {
+                Ok(resource) if resource.value().is_empty() => resource.properties.to_string(),
+                Ok(resource) => resource.value().to_owned(),
+                Err(why) => format!("{why:?}"),
+            };
             format!("    {} as {}: {operation:?} {id}: {end}", actor.stack, actor.role)
                 .replace(&queue_url(REGION, ""), "")
         });
@@ -346,13 +412,13 @@ impl Cloud {
             type_name,
             users,
             found: self.resources.get(id).cloned(),
+            left: resource.clone().ok().filter(|_| operation != Operation::Delete),
             result,
         });
         let resource = resource?;
         if operation == Operation::Delete {
             self.resources.remove(id);
-            // A function takes its versions and aliases along.
-            self.resources.retain(|_, resource| resource.properties["FunctionName"] != id);
+            self.resources.retain(|_, resource| resource.parent().is_none_or(|parent| parent != id));
             return Ok(());
         }
         if resource.properties.get("MessageRetentionPeriod").is_some() {
@@ -361,4 +427,45 @@ impl Cloud {
         self.resources.insert(id.to_owned(), resource);
         Ok(())
     }
+}
+
+/// Returns the id of a new resource, and gives it a name if it needs one.
+fn new_id(actor: &Actor, type_name: &str, properties: &mut Value, serial: u64) -> String {
+    if !WITH_DISTINCT_IDS.contains(&type_name) {
+        let identifier = match types::unique_name(type_name, properties) {
+            Some(_) if type_name == SUBSCRIPTION => format!("{}:{serial:08}", text(properties, "TopicArn")),
+            Some(name) => name,
+            None => format!("id-{serial:08}"),
+        };
+        return types::id_of(type_name, &identifier);
+    }
+
+    let naming = match type_name {
+        QUEUE => "QueueName",
+        PARAMETER | ALIAS | CUSTOM => "Name",
+        FUNCTION | VERSION => "FunctionName",
+        _ => "LayerName",
+    };
+    if properties[naming].is_null() {
+        properties[naming] = json!(format!("generated-{serial}"));
+    }
+
+    let name = text(properties, naming);
+    match type_name {
+        QUEUE => queue_url(actor.region(), name),
+        PARAMETER | FUNCTION | CUSTOM => name.to_owned(),
+        VERSION => format!("{}:{serial}", function_arn(name)),
+        ALIAS => format!("{}:{name}", function_arn(text(properties, "FunctionName"))),
+        _ => format!("{LAYER_ARN}{name}:{serial}"),
+    }
+}
+
+/// Services do not tell a property that has its default from one that was never set.
+fn drop_defaults(properties: &mut Value) {
+    let Some(properties) = properties.as_object_mut() else { return };
+
+    properties.retain(|name, value| {
+        let is_default = value.is_null() || *value == "" || name == "MaxSessionDuration" && *value == 3600;
+        !is_default
+    });
 }

@@ -9,32 +9,14 @@ use serde_json::{Value, json};
 
 use super::Account;
 use super::cloud::{Actor, Operation, text};
-use super::faults::{Failing, FaultTiming, MESSAGE, failure};
+use super::faults::{FaultTiming, MESSAGE, failure};
+use super::resource_handlers::{self, Call};
 use super::services::unknown;
+use super::types::id_of;
 use crate::runtime;
 
 /// How long a request takes while invocations are short, in milliseconds.
 const SLOW: i64 = 4000;
-
-pub struct Call<'c> {
-    pub operation: Operation,
-    pub type_name: &'c str,
-    pub identifier: &'c str,
-    /// The desired state of a create, or the patch of an update.
-    pub document: Value,
-}
-
-pub struct Ended {
-    pub identifier: Option<String>,
-    /// The code and the message, if the handler has failed.
-    pub error: Option<(String, String)>,
-}
-
-pub trait ResourceHandlers {
-    fn read(&self, type_name: &str, identifier: &str) -> Option<Value>;
-
-    fn handle(&mut self, actor: &Actor, call: &Call<'_>, failing: Option<Failing>) -> Ended;
-}
 
 struct Request {
     accepted: Value,
@@ -56,13 +38,7 @@ pub struct Requests {
     pub are_slow: bool,
 }
 
-pub fn answer(
-    account: &Account,
-    handlers: &mut dyn ResourceHandlers,
-    actor: &Actor,
-    action: &str,
-    input: &Value,
-) -> Result<Value, Failure> {
+pub fn answer(account: &Account, actor: &Actor, action: &str, input: &Value) -> Result<Value, Failure> {
     let Requests { accepted: requests, are_slow } = &mut *account.cloud_control.borrow_mut();
     let identifier = text(input, "Identifier");
     let type_name = text(input, "TypeName");
@@ -75,7 +51,7 @@ pub fn answer(
             {
                 return Err(failure(400, failing.code(false), MESSAGE));
             }
-            let model = handlers.read(type_name, identifier).ok_or_else(not_found)?;
+            let model = account.cloud.borrow().model(&id_of(type_name, identifier)).ok_or_else(not_found)?;
             return Ok(
                 json!({ "ResourceDescription": { "Identifier": identifier, "Properties": model.to_string() } }),
             );
@@ -98,7 +74,8 @@ pub fn answer(
     };
     let document = text(input, document).parse().unwrap_or_default();
     let failing = account.faults.borrow_mut().failing.take();
-    let end = handlers.handle(actor, &Call { operation, type_name, identifier, document }, failing);
+    let call = Call { operation, type_name, identifier, document };
+    let end = resource_handlers::handle(&mut account.cloud.borrow_mut(), actor, &call, failing);
     // An update reads the resource before it is accepted.
     if operation == Operation::Update && end.error.as_ref().is_some_and(|(code, _)| code == "NotFound") {
         return Err(not_found());

@@ -1,4 +1,4 @@
-//! The handlers of custom resources. Each is a function of an app, so it answers only for as long as that exists.
+//! The handlers of custom resources. One that is a function of an app answers only for as long as that exists.
 //!
 //! Source: AWS CloudFormation User Guide, "Custom resource request objects" and "Custom resource response objects".
 
@@ -9,11 +9,13 @@ use cdkd_http::Failure;
 use serde_json::{Value, json};
 
 use super::cloud::{Actor, CUSTOM, Change, Operation, Refusal, text};
-use super::faults::failure;
+use super::faults::{FaultTiming, MESSAGE, failure};
 use super::functions::set;
+use super::types::{KEYED, id_of, identifier_in};
 use super::{Account, REGION, http};
-use crate::lifecycle::api::handler;
-use crate::lifecycle::types::HANDLER;
+
+/// The function that handles [`KEYED`]. It belongs to no app.
+pub const KEYED_HANDLER: &str = "keyed";
 
 /// The role with which handlers act.
 pub const ROLE: &str = "handler";
@@ -25,8 +27,8 @@ pub struct Responses(BTreeMap<String, Value>);
 pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, Failure> {
     let actor = Actor { role: ROLE.to_owned(), ..actor.clone() };
     let function = text(event, "ServiceToken").rsplit(':').next().unwrap_or_default();
-    if function == HANDLER {
-        return Ok(respond(account, event, || handler::handle(account, &actor, event)));
+    if function == KEYED_HANDLER {
+        return Ok(respond(account, event, || handle_keyed(account, &actor, event)));
     }
     let mut cloud = account.cloud.borrow_mut();
     let id = text(event, "PhysicalResourceId").to_owned();
@@ -45,6 +47,7 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
             type_name: CUSTOM.to_owned(),
             users: Vec::new(),
             found: None,
+            left: None,
             result,
         });
         return Err(failure(404, "ResourceNotFoundException", "Function not found"));
@@ -69,6 +72,28 @@ pub fn invoke(account: &Account, actor: &Actor, event: &Value) -> Result<Value, 
         }
     };
     Ok(respond(account, event, carry_out))
+}
+
+/// Carries out an event, and returns the response. A change of `Key` replaces the resource.
+fn handle_keyed(account: &Account, actor: &Actor, event: &Value) -> Value {
+    let failing = account.faults.borrow_mut().failing.take();
+    let mut cloud = account.cloud.borrow_mut();
+
+    let mut id = id_of(KEYED, event["PhysicalResourceId"].as_str().unwrap_or("nothing"));
+    let properties = event["ResourceProperties"].clone();
+    let stays = cloud.resources.get(&id).is_some_and(|found| found.properties["Key"] == properties["Key"]);
+
+    match (text(event, "RequestType"), failing.map(|failing| failing.timing)) {
+        // Nobody could tell that a handler has deleted or replaced although it says otherwise.
+        (_, Some(FaultTiming::Early)) | ("Delete", Some(_)) => {}
+        ("Delete", None) => drop(cloud.delete(actor, &id)),
+        _ if stays => drop(cloud.update(actor, &id, |known| *known = properties)),
+        ("Update", Some(_)) => {}
+        _ => id = cloud.create(actor, KEYED, properties).unwrap_or(id),
+    }
+
+    let status = if failing.is_some() { "FAILED" } else { "SUCCESS" };
+    json!({ "Status": status, "PhysicalResourceId": identifier_in(&id), "Reason": MESSAGE })
 }
 
 /// Writes the response to an event, and returns the result of the invocation.

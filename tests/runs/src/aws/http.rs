@@ -29,11 +29,11 @@ use super::cloud::{Actor, text};
 use super::faults::{self, Target};
 use super::lambda::{self, Caller};
 use super::services::{self, unknown};
+use super::types::WITH_DISTINCT_IDS;
 use super::{
-    ACCOUNT, Account, REGION, SECRET, account, cloud_control, cloudformation, functions, handlers, parsed,
-    reviewer,
+    ACCOUNT, Account, REGION, SECRET, account, cloud_control, cloudformation, direct, functions, handlers,
+    parsed, reviewer,
 };
-use crate::lifecycle::api;
 use crate::runtime;
 
 /// With an address in the place of a name, the SDK writes the bucket into the path. Nothing connects to it.
@@ -237,10 +237,8 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             };
             let effect = || match service {
                 "sts" => Ok(sts(action, &form)),
-                "iam" | "sns" => {
-                    api::services::answer(&account, &actor(role), service, action, nested(&form))
-                }
-                _ if is_single_resource => api::stacks::answer(&account, &actor(role), &form),
+                "iam" | "sns" => direct::answer(&account, &actor(role), service, action, nested(&form)),
+                _ if is_single_resource => cloudformation::single::answer(&account, &actor(role), &form),
                 _ => cloudformation::api::answer(&account, &form, caller.is_some()),
             };
             match faults::serve(caller, target, || action.to_owned(), effect).await {
@@ -257,26 +255,16 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             let input: Value = serde_json::from_slice(body).unwrap_or_default();
             let role = input["RoleArn"].as_str().and_then(|arn| arn.rsplit('/').next()).unwrap_or(role);
             let actor = actor(role);
-            let has_things = account.things.are_in_use.get();
             let target = match service {
                 "kms" | "logs" => Target::Resource,
-                _ if has_things && action == "GetResource" => Target::Resource,
+                _ if action == "GetResource" && reads_fail_like_changes(&input) => Target::Resource,
                 _ if cdkd_http::needs_result(action) => Target::Read,
                 "states" => Target::Write,
                 _ => Target::Resource,
             };
             let effect = || match service {
-                "cloudcontrolapi" if has_things => cloud_control::answer(
-                    &account,
-                    &mut *account.things.cloud.borrow_mut(),
-                    &actor,
-                    action,
-                    &input,
-                ),
-                "cloudcontrolapi" => {
-                    cloud_control::answer(&account, &mut *account.cloud.borrow_mut(), &actor, action, &input)
-                }
-                "kms" | "logs" => api::services::answer(&account, &actor, service, action, input.clone()),
+                "cloudcontrolapi" => cloud_control::answer(&account, &actor, action, &input),
+                "kms" | "logs" => direct::answer(&account, &actor, service, action, input.clone()),
                 "sqs" => services::sqs(&mut account.cloud.borrow_mut(), &actor, action, &input),
                 "secretsmanager" => services::secrets_manager(action, &input),
                 "ssm" => services::parameter_store(&account.cloud.borrow(), action, &input),
@@ -295,6 +283,11 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             }
         }
     }
+}
+
+/// Whether the reads of a type get the faults of requests for resources. They do where cdkd decides by them whose a resource is.
+fn reads_fail_like_changes(input: &Value) -> bool {
+    !WITH_DISTINCT_IDS.contains(&text(input, "TypeName"))
 }
 
 fn sts(action: &str, form: &Form) -> Value {

@@ -15,10 +15,12 @@ use cdkd_core::run::steps::finish;
 use cdkd_core::run::steps::rules::Rules;
 use futures::channel::oneshot;
 use futures::future::{AbortHandle, Abortable};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cloud::{Actor, text};
 use super::{ACCOUNT, REGION, RUNS_BUCKET, SECRET, STATE_BUCKET, account, http, parsed, role_arn, s3};
+use crate::app::is_default;
 use crate::runtime;
 
 /// The role with which resources are changed, unless their stack has its own.
@@ -44,10 +46,14 @@ impl Caller {
 type Clients = (Rc<Aws>, Rc<Settings>);
 
 /// How the installation differs from the default one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Tuning {
+    /// Whether Cloud Control makes all changes.
+    #[serde(skip_serializing_if = "is_default")]
     pub no_service_calls: bool,
     /// Whether `provision` has less time than the requests of a stack take.
+    #[serde(skip_serializing_if = "is_default")]
     pub has_short_slices: bool,
 }
 

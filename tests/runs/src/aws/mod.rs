@@ -5,17 +5,20 @@
 pub mod cloud;
 pub mod cloud_control;
 pub mod cloudformation;
+mod direct;
 mod ec2;
 pub mod faults;
 pub mod functions;
 pub mod handlers;
 pub mod http;
 pub mod lambda;
+mod resource_handlers;
 pub mod reviewer;
 pub mod s3;
 pub mod services;
 pub mod settings;
 pub mod step_functions;
+pub mod types;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -24,7 +27,6 @@ use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::table::Storage;
 
 use crate::app::StackName;
-use crate::lifecycle::api::Things;
 use crate::runtime;
 
 pub const ACCOUNT: &str = "123456789012";
@@ -81,7 +83,8 @@ pub struct Account {
     pub cloud: RefCell<cloud::Cloud>,
     pub cloudformation: RefCell<cloudformation::Stacks>,
     pub cloud_control: RefCell<cloud_control::Requests>,
-    pub things: Things,
+    /// The stacks of CloudFormation that cdkd makes for single resources.
+    pub resource_stacks: RefCell<Vec<cloudformation::single::Stack>>,
     pub responses: RefCell<handlers::Responses>,
     /// The stack that is in the second region.
     pub abroad: Cell<Option<StackName>>,
@@ -89,8 +92,8 @@ pub struct Account {
     pub reads_settings: Cell<bool>,
     /// The version of that secret that has values of the deployed app, once there is one.
     pub drawn_settings: RefCell<Option<String>>,
-    /// The current version of that secret, if it was drawn before any stack has read it.
-    pub current_settings: RefCell<Option<String>>,
+    /// The content of the secret [`settings::LATE_NAME`].
+    pub late_settings: RefCell<serde_json::Value>,
     pub lambda: lambda::Lambda,
     pub executions: RefCell<step_functions::Executions>,
     pub reviewer: RefCell<reviewer::Reviewer>,

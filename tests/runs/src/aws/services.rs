@@ -1,12 +1,10 @@
-//! The services with the protocol AWS JSON: the handlers behind Cloud Control, SQS, Parameter Store, Secrets Manager and ECR.
+//! The services with the protocol AWS JSON: SQS, Parameter Store, Secrets Manager and ECR.
 
-use cdkd_core::services::patched;
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
 
-use super::cloud::{Actor, Cloud, Operation, QUEUE, Refusal, queue_url, text};
-use super::cloud_control::{Call, Ended, ResourceHandlers};
-use super::faults::{Failing, MESSAGE, failure};
+use super::cloud::{Actor, Cloud, QUEUE, Refusal, queue_url, text};
+use super::faults::failure;
 use super::{ACCOUNT, LEAKED, SECRET, account, settings};
 
 pub fn unknown(action: &str) -> ! {
@@ -16,36 +14,6 @@ pub fn unknown(action: &str) -> ! {
 /// AWS names the caller that it denies.
 pub fn denial(actor: &Actor) -> String {
     format!("User: arn:aws:sts::{ACCOUNT}:assumed-role/{}/cdkd is not authorized", actor.role)
-}
-
-impl ResourceHandlers for Cloud {
-    fn read(&self, _: &str, identifier: &str) -> Option<Value> {
-        Some(self.resources.get(identifier)?.model(identifier))
-    }
-
-    /// These types fail only after their effect.
-    fn handle(&mut self, actor: &Actor, call: &Call<'_>, failing: Option<Failing>) -> Ended {
-        let Call { operation, type_name, identifier: id, document } = call;
-        let done = match operation {
-            Operation::Create => self.create(actor, type_name, document.clone()),
-            Operation::Update => {
-                self.update(actor, id, |model| *model = patched(model, document)).map(|()| (*id).to_owned())
-            }
-            Operation::Delete => self.delete(actor, id).map(|()| (*id).to_owned()),
-        };
-        let error = match done {
-            Ok(_) => failing.map(|failing| (failing.code(false).to_owned(), MESSAGE.to_owned())),
-            Err(refusal) => {
-                let is_invalid = matches!(refusal, Refusal::NoAsset | Refusal::InUse);
-                let code = if is_invalid { Refusal::InvalidRequest } else { refusal };
-                let why =
-                    if refusal == Refusal::AccessDenied { denial(actor) } else { format!("{refusal:?}") };
-                // AWS repeats what it was sent.
-                Some((format!("{code:?}"), format!("{why}: {document}")))
-            }
-        };
-        Ended { identifier: done.ok(), error }
-    }
 }
 
 fn tag_list(tags: impl IntoIterator<Item = (String, Value)>) -> Value {
@@ -121,9 +89,9 @@ pub fn secrets_manager(action: &str, input: &Value) -> Result<Value, Failure> {
     const CURRENT: &str = "00000000-0000-4000-8000-000000000001";
     const PENDING: &str = "00000000-0000-4000-8000-000000000002";
 
-    let document =
-        account().current_settings.borrow().clone().unwrap_or_else(|| settings::document().to_string());
-    let found = [SECRET, LEAKED, (settings::NAME, &document)]
+    let document = settings::document().to_string();
+    let late = account().late_settings.borrow().to_string();
+    let found = [SECRET, LEAKED, (settings::NAME, &document), (settings::LATE_NAME, &late)]
         .into_iter()
         .find(|(name, _)| input["SecretId"] == *name);
     let (name, value) =

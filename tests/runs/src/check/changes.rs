@@ -1,5 +1,6 @@
 //! Checks what the runs have done to resources: whose they were, with which role, whether that was allowed, and the rollback.
 
+use super::things::is_about_thing;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, QUEUE};
@@ -83,6 +84,9 @@ impl Scene<'_> {
             detail,
         )?;
         let Ok(serial) = change.result else { return Ok(()) };
+        if is_about_thing(change) {
+            return Ok(());
+        }
         ensure(
             self.checker.owns(stack, serial),
             ownership("a stack changes a resource that is not its own"),

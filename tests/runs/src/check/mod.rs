@@ -13,6 +13,7 @@ mod reads;
 mod refusals;
 mod rollbacks;
 mod template;
+mod things;
 mod undo;
 pub mod view;
 
@@ -138,6 +139,7 @@ pub struct Checker {
     pub early_outcomes: Vec<String>,
     /// The account after the last run.
     pub view: View,
+    pub things: things::Ledger,
     /// All stacks that were ever synthesized, by the number in their output.
     versions: Vec<Stack>,
     known: BTreeMap<StackName, Known>,
@@ -175,6 +177,8 @@ struct Scene<'a> {
     /// What the review function has answered.
     verdicts: &'a [Verdict],
     faults: &'a [Incident],
+    /// Whether the things of a stack explain why the first run has failed.
+    is_explained_by_things: bool,
 }
 
 const COMPLETE: [&str; 2] = ["deployed", "unchanged"];
@@ -295,6 +299,7 @@ impl Checker {
         self.note_forgotten(runs);
         self.note_owners(account, runs, &after, &changes);
         self.note_readers(runs, &after, &changes);
+        let is_explained_by_things = self.check_things(account, runs, &after, &changes)?;
         let verdicts = std::mem::take(&mut account.reviewer.borrow_mut().verdicts);
         let scene = Scene {
             checker: self,
@@ -304,6 +309,7 @@ impl Checker {
             changes: &changes,
             verdicts: &verdicts,
             faults: &faults,
+            is_explained_by_things,
         };
         scene.check_secrets(account)?;
         scene.check_held(account)?;

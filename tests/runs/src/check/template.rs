@@ -278,7 +278,11 @@ impl Scene<'_> {
         }
         let is_pending = run.outcome(name) == "deletesPending";
         let extra = seen.exports.keys().find(|export| {
-            !stack.exports.contains_key(*export) && !seen.retired.contains(*export) && !is_pending
+            let is_of_thing = stack.things.as_ref().is_some_and(|things| things.exports(export));
+            !stack.exports.contains_key(*export)
+                && !is_of_thing
+                && !seen.retired.contains(*export)
+                && !is_pending
         });
         ensure(extra.is_none(), success("a stack keeps an export that its template does not have"), || {
             format!("{name}: {extra:?}")

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::things::is_about_thing;
 use super::{Checked, Invariant, Scene, ensure};
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::{Change, Operation, Resource};
@@ -91,6 +92,7 @@ impl Scene<'_> {
             let actor = &change.actor;
             actor.stack.starts_with(stack)
                 && !actor.recovers
+                && !is_about_thing(change)
                 && actor.execution.as_ref() == Some(&run.execution)
         };
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::things::is_thing;
 use crate::app::{INNER, Kind, STACKS, StackName};
 use crate::aws::cloud::{Resource, named_by, text};
 use crate::aws::cloudformation::{NESTED, Stacks, name_of};
@@ -125,6 +126,7 @@ impl Seen {
 
 pub struct View {
     stacks: BTreeMap<StackName, Seen>,
+    /// The resources that are no things. The [ledger](super::things::Ledger) has those.
     pub resources: BTreeMap<String, Resource>,
     /// The functions whose updates Lambda is still applying.
     pub updating: BTreeSet<String>,
@@ -142,7 +144,8 @@ impl View {
     pub fn of(account: &Account) -> Self {
         let stacks = STACKS.map(|name| (name, see(account, &name.to_string()))).into();
         let cloud = account.cloud.borrow();
-        let resources = cloud.resources.clone();
+        let mut resources = cloud.resources.clone();
+        resources.retain(|_, resource| !is_thing(resource));
         let updating = resources.keys().filter(|id| cloud.is_updating(id)).cloned().collect();
         let cloudformation = account.cloudformation.borrow().clone();
         Self { stacks, resources, updating, cloudformation }

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::Player;
 use crate::app::{STACKS, StackName};
+use crate::aws::types::identifier_in;
 use crate::aws::{LEAKED, REGION, settings};
 use crate::check::{Invariant, Violation};
 use crate::history::Deploy;
@@ -98,7 +99,8 @@ impl Player<'_> {
             outputs.values().flat_map(BTreeMap::values).filter(|value| *value != LEAKED.1).collect();
 
         let mut drawn = settings::document();
-        drawn["name"] = json!(fastrand::choice(self.account.cloud.borrow().resources.keys()));
+        drawn["name"] =
+            json!(fastrand::choice(self.account.cloud.borrow().resources.keys()).map(|id| identifier_in(id)));
         drawn["output"] = json!(fastrand::choice(values));
         self.account.drawn_settings.borrow_mut().get_or_insert_with(|| drawn.to_string());
     }
@@ -107,7 +109,7 @@ impl Player<'_> {
 type Outputs = BTreeMap<StackName, BTreeMap<String, String>>;
 
 /// Returns the runs of a night.
-pub fn upkeep() -> [Intent; 5] {
+fn upkeep() -> [Intent; 5] {
     [
         (Command::Scrub, "scrub", json!({})),
         (Command::Upkeep, "collect-garbage", json!({ "region": REGION, "olderThan": "1h" })),
@@ -118,6 +120,6 @@ pub fn upkeep() -> [Intent; 5] {
     .map(|(command, machine, input)| Intent { command, machine, input, ..Intent::default() })
 }
 
-pub fn violation(what: &str, details: &str) -> Violation {
+fn violation(what: &str, details: &str) -> Violation {
     Violation::new(Invariant::SameAppChangesNothing, what, details)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cdkd_core::input::options::{OnExportChange, OnExportRemoval, Options};
 
 use super::Player;
-use crate::app::{Edit, Role, STACKS, Setting, Stack, StackName, app_of};
+use crate::app::{Edit, Role, STACKS, Setting, Stack, StackName, app_of, things};
 use crate::check::{Invariant, Reason, Violation};
 use crate::history::Deploy;
 use crate::run::{Failure, Run};
@@ -53,9 +53,15 @@ impl Player<'_> {
 
         let mut old = wanted.clone();
         old.stacks = stacks;
-        let mut candidates = [wanted.clone(), old];
-        // Either may be the first that the team tries.
-        candidates.rotate_left(fastrand::usize(..2));
+        let mut candidates = vec![wanted.clone(), old];
+        if self.checker.things.is_empty() {
+            // Either may be the first that the team tries.
+            candidates.rotate_left(fastrand::usize(..2));
+        } else {
+            // Nothing corrects things whose names collide, so the old app has to deploy.
+            candidates.remove(0);
+        }
+        let tries = candidates.len();
 
         let mut failures = Vec::new();
         for candidate in candidates {
@@ -68,12 +74,12 @@ impl Player<'_> {
         }
 
         self.apps = wanted;
-        if failures.len() < 2 {
+        if failures.len() < tries {
             *self.coverage.ends.entry("a way on after a failure".to_owned()).or_default() += 1;
             return Ok(());
         }
-        let codes = format!("{} and {}", failures[0].code, failures[1].code);
-        let what = format!("the old app and the corrected one fail with {codes}");
+        let codes: Vec<&str> = failures.iter().map(|failure| failure.code.as_str()).collect();
+        let what = format!("each way on fails, with {}", codes.join(" and "));
         Err(Violation::new(Invariant::NoDeadEnd, &what, &format!("{failures:?}")))
     }
 
@@ -157,5 +163,12 @@ fn with_hint(deploy: &Deploy, hint: &str) -> Deploy {
     next.moves_equal |= names(["--moves", "moveResources"]);
     next.adopts_resources |= names(["--adopt", "`adopt`"]);
     next.prunes |= names(["--prune", "`prune`"]);
+
+    for value in hint.split("--allow-data-loss ").skip(1) {
+        let address = value.trim_end_matches([' ', '`']).to_owned();
+        if address.contains(things::PREFIX) && !next.lost_things.contains(&address) {
+            next.lost_things.push(address);
+        }
+    }
     next
 }

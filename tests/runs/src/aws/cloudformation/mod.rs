@@ -2,6 +2,7 @@
 
 pub mod api;
 pub mod macros;
+pub mod single;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -53,6 +53,10 @@ impl Scene<'_> {
             return Ok(None);
         }
 
+        if self.is_explained_by_things {
+            return Ok(Some(Reason::Lasting));
+        }
+
         let what = format!("{:?} fails with {}", run.intent.command, failure.code);
         // A dry run has the reasons of the run that it stands for.
         let mut run = run.clone();

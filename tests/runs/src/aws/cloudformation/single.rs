@@ -7,26 +7,28 @@ use cdkd_core::schema;
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
+use super::api::invalid;
 use crate::app::StackName;
-use crate::aws::cloud::{Actor, text};
-use crate::aws::faults::failure;
+use crate::aws::cloud::{Actor, Cloud, text};
+use crate::aws::faults::{MESSAGE, failure};
 use crate::aws::http::Form;
 use crate::aws::services::unknown;
+use crate::aws::types::{IN_STACK, INVALID, id_of, identifier_in, schema_of, set_tags, tags};
 use crate::aws::{ACCOUNT, Account, REGION};
-use crate::lifecycle::cloud::{Cloud, Key, key, schema_of, set_tags, tags};
-use crate::lifecycle::types::{IN_STACK, INVALID};
 use crate::runtime;
 
 /// How long an operation takes, in milliseconds.
 const OPERATION: i64 = 1500;
 
 #[derive(Default)]
-pub(super) struct Stack {
+pub struct Stack {
     name: String,
     id: String,
     template: Value,
     /// The physical id of its resource.
     resource: String,
+    /// The name of the role with which it changes its resource, once a request has named one.
+    role: Option<String>,
     status: &'static str,
     /// Why the last operation has failed.
     reason: String,
@@ -37,10 +39,6 @@ pub(super) struct Stack {
 
 fn resource_of(template: &Value) -> &Value {
     template["Resources"].as_object().and_then(|all| all.values().next()).unwrap_or(&Value::Null)
-}
-
-fn invalid(message: &str) -> Failure {
-    failure(400, "ValidationError", message)
 }
 
 impl Stack {
@@ -65,24 +63,30 @@ impl Stack {
     }
 
     /// Returns the status with which an operation ends, and the reason.
-    fn operate(&mut self, cloud: &mut Cloud, form: &Form, error: Option<&str>) -> (&'static str, String) {
+    fn operate(
+        &mut self,
+        cloud: &mut Cloud,
+        actor: &Actor,
+        form: &Form,
+        error: Option<&str>,
+    ) -> (&'static str, String) {
         let template = template_of(form);
         let old = resource_of(&self.template);
         let new = resource_of(&template);
-        let own = key(text(old, "Type"), &self.resource);
+        let own = id_of(text(old, "Type"), &self.resource);
         let properties = new["Properties"].clone();
-        let reason = error.map(|code| format!("The handler has failed (HandlerErrorCode: {code})"));
+        let reason = error.map(|code| format!("{MESSAGE} (HandlerErrorCode: {code})"));
         let status = match (form["Action"].as_str(), reason) {
             ("CreateStack", Some(reason)) => {
                 self.template = template;
                 return ("DELETE_COMPLETE", reason);
             }
-            ("ExecuteChangeSet", None) if cloud.objects.contains_key(&own) => {
+            ("ExecuteChangeSet", None) if cloud.resources.contains_key(&own) => {
                 return ("IMPORT_COMPLETE", String::new());
             }
             ("ExecuteChangeSet", reason) => return ("IMPORT_ROLLBACK_COMPLETE", reason.unwrap_or_default()),
-            ("UpdateStack", None) if own.0 != IN_STACK => {
-                if let Err(reason) = update_imported(cloud, &own, &old["Properties"], &properties, form) {
+            ("UpdateStack", None) if old["Type"] != IN_STACK => {
+                if let Err(reason) = update_imported(cloud, actor, &own, old, &properties, form) {
                     return ("UPDATE_ROLLBACK_COMPLETE", reason.to_owned());
                 }
                 "UPDATE_COMPLETE"
@@ -90,26 +94,26 @@ impl Stack {
             ("UpdateStack", Some(reason)) => return ("UPDATE_ROLLBACK_COMPLETE", reason),
             (_, Some(reason)) => return ("DELETE_FAILED", reason),
             ("CreateStack", None) => {
-                self.resource = cloud.create(IN_STACK, properties);
+                self.resource = create(cloud, actor, properties);
                 "CREATE_COMPLETE"
             }
             ("UpdateStack", None) if old["Properties"]["Name"] == properties["Name"] => {
-                cloud.change(&own, |known| *known = properties);
+                let _ = cloud.update(actor, &own, |known| *known = properties);
                 "UPDATE_COMPLETE"
             }
             ("UpdateStack", None) if form.contains_key("StackPolicyDuringUpdateBody") => {
                 return ("UPDATE_ROLLBACK_COMPLETE", "Action denied by stack policy".to_owned());
             }
             ("UpdateStack", None) => {
-                self.resource = cloud.create(IN_STACK, properties);
+                self.resource = create(cloud, actor, properties);
                 if new["UpdateReplacePolicy"] != "Retain" {
-                    cloud.delete(&own);
+                    let _ = cloud.delete(actor, &own);
                 }
                 "UPDATE_COMPLETE"
             }
             (_, None) => {
                 if old["DeletionPolicy"] != "Retain" {
-                    cloud.delete(&own);
+                    let _ = cloud.delete(actor, &own);
                 }
                 return ("DELETE_COMPLETE", String::new());
             }
@@ -119,35 +123,45 @@ impl Stack {
     }
 }
 
+/// Makes the resource of a single-resource stack, and returns its physical id.
+fn create(cloud: &mut Cloud, actor: &Actor, properties: Value) -> String {
+    let id = cloud.create(actor, IN_STACK, properties);
+    let id = id.unwrap_or_else(|refusal| panic!("{IN_STACK} is refused with {refusal:?}"));
+    identifier_in(&id).to_owned()
+}
+
 /// Changes only what differs between two templates, as a handler may do.
 fn update_imported(
     cloud: &mut Cloud,
-    own: &Key,
-    old: &Value,
+    actor: &Actor,
+    own: &str,
+    imported: &Value,
     new: &Value,
     form: &Form,
 ) -> Result<(), &'static str> {
+    let type_name = text(imported, "Type");
+    let old = &imported["Properties"];
     if new.to_string().contains(INVALID) {
         return Err("The handler has failed (HandlerErrorCode: InvalidRequest)");
     }
-    if schema_of(&own.0).may_replace(old, new) {
+    if schema_of(type_name).may_replace(old, new) {
         assert!(form.contains_key("StackPolicyDuringUpdateBody"), "CloudFormation would replace {own:?}");
         return Err("Action denied by stack policy");
     }
 
-    let changed = cloud.change(own, |known| {
+    let changed = cloud.update(actor, own, |known| {
         for name in schema::changed(old, new) {
             if name == "Tags" {
                 let mut all = tags(known);
                 all.retain(|key, _| !tags(old).contains_key(key));
                 all.extend(tags(new));
-                set_tags(&own.0, known, all);
+                set_tags(type_name, known, all);
             } else {
                 known[&name] = new[&name].clone();
             }
         }
     });
-    changed.ok_or("The handler has failed (HandlerErrorCode: NotFound)")
+    changed.map_err(|_| "The handler has failed (HandlerErrorCode: NotFound)")
 }
 
 /// Returns the identifier of the resource that a change set imports.
@@ -164,7 +178,7 @@ fn template_of(form: &Form) -> Value {
 
 /// Returns a temporary stack of a stack that still has its resource.
 pub fn left_temporary_stack(account: &Account, owner: StackName) -> Option<String> {
-    let stacks = account.things.stacks.borrow();
+    let stacks = account.resource_stacks.borrow();
     let is_left = |stack: &&Stack| {
         stack.name.starts_with(&format!("cdkd-resource-{owner}-"))
             && resource_of(&stack.template)["Type"] != IN_STACK
@@ -174,7 +188,7 @@ pub fn left_temporary_stack(account: &Account, owner: StackName) -> Option<Strin
 }
 
 pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Failure> {
-    let mut stacks = account.things.stacks.borrow_mut();
+    let mut stacks = account.resource_stacks.borrow_mut();
     let action = form["Action"].as_str();
     let given = &form["StackName"];
     let token = form.get("ClientRequestToken").cloned().unwrap_or_default();
@@ -193,6 +207,9 @@ pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Fa
         let missing = invalid(&format!("Stack with id {given} does not exist"));
         return if action == "DeleteStack" { Ok(json!({})) } else { Err(missing) };
     };
+    if let Some(arn) = form.get("RoleARN") {
+        stack.role = arn.rsplit('/').next().map(str::to_owned);
+    }
     match action {
         "DescribeStacks" => Ok(stack.description()),
         "GetTemplate" => Ok(json!({ "TemplateBody": stack.template.to_string() })),
@@ -224,9 +241,9 @@ pub fn answer(account: &Account, actor: &Actor, form: &Form) -> Result<Value, Fa
         }
         "CreateStack" | "ExecuteChangeSet" | "UpdateStack" | "DeleteStack" => {
             let error = account.faults.borrow_mut().failing.take().map(|failing| failing.code(false));
-            let mut cloud = account.things.cloud.borrow_mut();
-            cloud.admit(actor);
-            (stack.status, stack.reason) = stack.operate(&mut cloud, form, error);
+            let mut cloud = account.cloud.borrow_mut();
+            let actor = Actor { role: stack.role.as_ref().unwrap_or(&actor.role).clone(), ..actor.clone() };
+            (stack.status, stack.reason) = stack.operate(&mut cloud, &actor, form, error);
             stack.token = token;
             stack.busy_until = runtime::now() + OPERATION;
             account.tell(|| format!("    {action} {given}: {} {}", stack.status, stack.reason));

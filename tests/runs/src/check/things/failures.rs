@@ -1,0 +1,106 @@
+//! A run without faults succeeds, also after one that has failed, unless CloudFormation would refuse it too.
+
+use serde_json::{Value, json};
+
+use super::ledger::{Entry, Ledger};
+use super::template::{resources, wanted};
+use super::{Report, is_setting};
+use crate::app::things::PREFIX;
+use crate::aws::cloud::text;
+use crate::aws::types::{GROUP, INVALID, ROLE, identifier_in, schema_of, unique_name};
+use crate::check::{Invariant, Violation, ensure};
+
+impl Ledger {
+    /// Returns whether the things of a stack explain its error. They have to if it names one of them, unless there was a fault.
+    pub(super) fn check_failure(&self, report: &Report) -> Result<bool, Violation> {
+        let Some((error, logical_id)) = report.first_error() else { return Ok(false) };
+        let is_explained = self.explains_failure(report);
+
+        let is_needless = logical_id.starts_with(PREFIX) && !is_explained && !report.has_met_fault();
+        ensure(!is_needless, (Invariant::NoNeedlessRefusal, "a thing fails"), || {
+            format!("{error} {:?}", report.faults)
+        })?;
+        Ok(is_explained)
+    }
+
+    /// Whether the template or another stack explains the error of a stack.
+    pub(super) fn explains_failure(&self, report: &Report) -> bool {
+        let Some((error, logical_id)) = report.first_error() else { return false };
+        let resource = &report.template["Resources"][logical_id];
+        let is_named = ["TableName", "Path"].iter().any(|name| resource["Properties"].get(name).is_some());
+
+        match (text(error, "code"), text(&error["details"], "awsCode")) {
+            ("StackHasActiveImportsError", _) => !report.imported.is_empty(),
+            ("CustomNamedResourceReplacement", _) | (_, "NotUpdatable") => is_named,
+            ("DataLossRefused", _) => self.changes_type(report, logical_id),
+            (_, "InvalidRequest") => resource.to_string().contains(INVALID),
+            (_, "AlreadyExists") => self.collides(report, logical_id),
+            _ => false,
+        }
+    }
+
+    /// Whether the template gives another type to the logical id of a thing that the stack has.
+    fn changes_type(&self, report: &Report, logical_id: &str) -> bool {
+        let Some(new_type) = report.template["Resources"][logical_id]["Type"].as_str() else { return false };
+
+        self.entries.values().any(|entry| {
+            entry.owner == Some(report.stack)
+                && entry.origin["Resources"][logical_id]["Type"] == entry.type_name
+                && entry.type_name != new_type
+        })
+    }
+
+    /// Returns the entries that have existed during the last run.
+    fn recent_entries(&self) -> impl Iterator<Item = (&String, &Entry)> {
+        self.entries.iter().chain(self.deleted.iter().map(|deleted| (&deleted.id, &deleted.entry)))
+    }
+
+    /// Returns the physical resources that a resource may stand for. The failed run has no outputs, so a reference may stand for any
+    /// parent that the stack has.
+    fn candidates<'r>(
+        &self,
+        report: &Report,
+        logical_id: &str,
+        resource: &'r Value,
+    ) -> Vec<(&'r str, Value)> {
+        let mut candidates = wanted(logical_id, resource, &|_| json!(""));
+        for (id, entry) in self.recent_entries() {
+            if [ROLE, GROUP].contains(&entry.type_name.as_str()) && entry.owner == Some(report.stack) {
+                candidates.extend(wanted(logical_id, resource, &|_| json!(identifier_in(id))));
+            }
+        }
+        candidates
+    }
+
+    /// Whether a name in the template of a resource is that of a physical resource which it cannot have.
+    fn collides(&self, report: &Report, logical_id: &str) -> bool {
+        let resource = &report.template["Resources"][logical_id];
+
+        for (type_name, properties) in self.candidates(report, logical_id, resource) {
+            let Some(name) = unique_name(type_name, &properties) else { continue };
+            let has_name = |other_type: &str, other: &Value| {
+                other_type == type_name && unique_name(type_name, other).as_ref() == Some(&name)
+            };
+            let is_wanted_by_another = |template: &Value| {
+                let others = resources(template).filter(|(other, _)| *other != logical_id);
+                let mut candidates =
+                    others.flat_map(|(other, resource)| self.candidates(report, other, resource));
+                candidates.any(|(other_type, other)| has_name(other_type, &other))
+            };
+
+            for (_, entry) in
+                self.recent_entries().filter(|(_, entry)| has_name(&entry.type_name, &entry.properties))
+            {
+                let is_another = is_wanted_by_another(&entry.origin)
+                    || is_wanted_by_another(&report.template)
+                    || schema_of(type_name).may_replace(&entry.properties, &properties);
+
+                if entry.owner != Some(report.stack) || entry.is_named || is_another && !is_setting(type_name)
+                {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+}
