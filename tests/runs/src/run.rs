@@ -166,6 +166,8 @@ pub struct Run {
     pub execution: String,
     pub is_stopped: bool,
     pub failure: Option<Failure>,
+    /// The cause with which the execution has failed.
+    pub cause: Value,
     /// The outcomes of the stacks, as far as the run has told them.
     pub outcomes: BTreeMap<StackName, String>,
     /// The output of the execution.
@@ -243,7 +245,8 @@ impl Run {
                     Some(_) => Failure::new(&error.error, &Error::from_cause(&cause)),
                     None => Failure { code: error.error, message: error.cause, hint: String::new() },
                 });
-                cause["details"]["stacks"].clone()
+                run.cause = cause;
+                run.cause["details"]["stacks"].clone()
             }
             End::Stopped => {
                 run.is_stopped = true;

@@ -14,7 +14,7 @@ use crate::app::things::{CHOICES, LETTERS, Letter, Thing};
 use crate::app::{Edit, Setting, StackName, app_of};
 use crate::aws::faults::{Fault, HandlerError, Mishap, Target};
 use crate::aws::lambda::Tuning;
-use crate::history::{Action, Deploy, Destroy, History, Interference, Step};
+use crate::history::{Action, Deploy, Destroy, History, Interference, Rollback, Step};
 
 const STACKS: [StackName; 2] = ['A', 'D'];
 
@@ -174,10 +174,12 @@ impl Generator {
         ];
 
         let options = Options { rollback: self.chance(80), ..Options::default() };
-        let action = if self.chance(7) {
-            Action::Destroy(Destroy { stacks: vec![stack], ..Destroy::default() })
-        } else {
-            Action::Deploy(Deploy { app: app_of(stack), options, adopts_resources, ..Deploy::default() })
+        let app = app_of(stack);
+        let is_planned = self.chance(15);
+        let action = match self.random.u8(..100) {
+            0..7 => Action::Destroy(Destroy { stacks: vec![stack], is_planned, ..Destroy::default() }),
+            7..19 => Action::Rollback(Rollback { app, options, is_planned, ..Rollback::default() }),
+            _ => Action::Deploy(Deploy { app, options, adopts_resources, is_planned, ..Deploy::default() }),
         };
 
         Step {

@@ -49,14 +49,16 @@ impl Checker {
         after: &View,
         changes: &[Change],
     ) -> Result<bool, Violation> {
-        let Some(run) = runs.first().filter(|run| run.intent.changes_resources()) else {
-            self.things.follow(changes);
-            return Ok(false);
-        };
-
+        let run = &runs[0];
         let reports: Vec<Report> =
             STACKS.into_iter().filter_map(|stack| self.report(account, run, stack, after)).collect();
+
         let ledger = &mut self.things;
+        if !run.intent.changes_resources() {
+            ledger.follow(changes);
+            return Ok(reports.iter().any(|report| ledger.explains_failure(report)));
+        }
+
         for report in &reports {
             ledger.make_offers(run, report);
         }

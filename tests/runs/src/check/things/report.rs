@@ -8,7 +8,7 @@ use cdkd_core::plan::Plan;
 use cdkd_core::run::steps::apply::{Done, DoneStep};
 use cdkd_core::run::steps::resolve::PlanDocument;
 use serde::Deserialize as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::app::{STACKS, StackName};
 use crate::aws::cloud::text;
@@ -82,8 +82,7 @@ impl Checker {
         }
 
         let plan = read_plan(account, run, stack);
-        let of_run =
-            run.failure.as_ref().map(|failure| json!({ "code": failure.code, "message": failure.message }));
+        let of_run = run.failure.as_ref().map(|_| run.cause.clone());
         Some(Report {
             stack,
             template: Rc::new(wanted.map(synthesis::things::template).unwrap_or_default()),
