@@ -241,6 +241,9 @@ pub(crate) fn failed_call(
         _ if operation == Operation::Delete && message.contains("not empty") => {
             "empty it and run the same command again, or keep it with `cdkdctl destroy STACK --retain ID` or `RemovalPolicy.RETAIN`"
         }
+        _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => {
+            "an earlier delete of this resource has failed, so CloudFormation cannot update its stack: replace it, by a new name or with `--recreate`"
+        }
         "AlreadyExists" => {
             "a resource with that name exists: rename one of them, or take it over with `--adopt`; if it has only got another logical id, deploy with `--moves auto`"
         }
