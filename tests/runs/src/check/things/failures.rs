@@ -33,6 +33,11 @@ impl Ledger {
             ("StackHasActiveImportsError", _) => !report.imported.is_empty(),
             ("CustomNamedResourceReplacement", _) | (_, "NotUpdatable") => is_named,
             ("DataLossRefused", _) => self.changes_type(report, logical_id),
+            // CloudFormation cannot update a stack whose delete has failed, and only the user may give up its resource.
+            (_, "ValidationError") => {
+                text(error, "message").contains("DELETE_FAILED")
+                    && text(error, "hint").contains("`--recreate`")
+            }
             (_, "InvalidRequest") => resource.to_string().contains(INVALID),
             (_, "AlreadyExists") => self.collides(report, logical_id),
             _ => false,
