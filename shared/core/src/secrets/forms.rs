@@ -70,7 +70,11 @@ impl<'t> Haystack<'t> {
 /// The forms of one plaintext.
 pub(super) struct Forms {
     plain: Zeroizing<String>,
-    forms: Vec<Form>,
+    all: Vec<Form>,
+    /// How many characters the plaintext has.
+    length: usize,
+    /// How many bytes its first [`DISTINCT`] characters have, if more follow.
+    head_bytes: Option<usize>,
 }
 
 struct Form {
@@ -128,8 +132,11 @@ impl Form {
 
 impl Forms {
     pub fn of(plain: &str) -> Self {
+        let length = plain.chars().count();
+        let head_bytes = plain.char_indices().nth(DISTINCT).map(|(position, _)| position);
+
         let mut forms = Vec::new();
-        if plain.chars().count() > SHORT {
+        if length > SHORT {
             forms.push(Form::exact(plain));
             let trimmed = plain.trim_end();
             if trimmed != plain && trimmed.chars().count() > SHORT {
@@ -141,7 +148,7 @@ impl Forms {
             forms.extend(in_json(plain).map(Form::exact));
             forms.extend(in_base64(plain));
         }
-        Self { plain: Zeroizing::new(plain.to_owned()), forms }
+        Self { plain: Zeroizing::new(plain.to_owned()), all: forms, length, head_bytes }
     }
 
     pub fn plain(&self) -> &str {
@@ -151,13 +158,13 @@ impl Forms {
     /// Returns the places at which the plaintext stands in a text, in any form. They may overlap.
     pub fn find(&self, within: &Haystack<'_>) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if self.forms.is_empty() {
+        if self.all.is_empty() {
             if !self.plain.is_empty() && within.text == self.plain() {
                 found.push(0..within.text.len());
             }
             return found;
         }
-        for form in &self.forms {
+        for form in &self.all {
             form.find(within, &mut found);
         }
         if let Some(unescaped) = within.unescaped.get_or_init(|| Unescaped::of(within.text)) {
@@ -174,9 +181,8 @@ impl Forms {
     /// Finds places at which the plaintext is cut off. An ellipsis shows that it is. Without one, the text has to have the
     /// first half of the plaintext, because the beginning may stand there by chance.
     fn find_cut_off(&self, text: &str, found: &mut Vec<Range<usize>>) {
-        let length = self.plain.chars().count();
-        let Some((first, _)) = self.plain.char_indices().nth(DISTINCT) else { return };
-        let head = self.plain.get(..first).unwrap_or_default();
+        let Some(head) = self.head_bytes.and_then(|bytes| self.plain.get(..bytes)) else { return };
+
         for start in occurrences(text, head) {
             let rest = text.get(start..).unwrap_or_default();
             let same = rest.chars().zip(self.plain.chars()).take_while(|(a, b)| a == b);
@@ -184,7 +190,7 @@ impl Forms {
                 same.fold((0, 0), |(count, bytes), (piece, _)| (count + 1, bytes + piece.len_utf8()));
             let after = text.get(start + bytes..).unwrap_or_default();
             let is_cut_off = count > DISTINCT && (after.starts_with("...") || after.starts_with('…'));
-            if count * 2 >= length || is_cut_off {
+            if count * 2 >= self.length || is_cut_off {
                 found.push(start..start + bytes);
             }
         }

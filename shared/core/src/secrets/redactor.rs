@@ -66,13 +66,17 @@ struct Known {
     number: usize,
     /// Whether the value says where a database is and who connects to it ([`CONNECTION`]).
     connection: bool,
+    /// Whether the value is a whole secret other than an address, or a field that is surely no setting.
+    is_credential: bool,
 }
 
 impl Known {
-    /// Whether the value is a whole secret other than an address, or a field that is surely no setting.
-    fn is_credential(&self) -> bool {
-        let plain = self.forms.plain();
-        key_of(&self.secret).map_or_else(|| !is_address(plain), |key| is_credential(key, plain))
+    fn new(secret: Secret, plain: &str, number: usize) -> Self {
+        let (connection, is_credential) = match key_of(&secret) {
+            Some(key) => (CONNECTION.contains(&key), is_credential(key, plain)),
+            None => (false, !is_address(plain)),
+        };
+        Self { secret, forms: Forms::of(plain), number, connection, is_credential }
     }
 
     fn is_credential_at(&self, text: &str, range: &Range<usize>) -> bool {
@@ -82,7 +86,7 @@ impl Known {
             text.get(range.end..).is_some_and(|after| after.starts_with("...") || after.starts_with('…'));
         let only_begins_alike = part.len() < plain.len() && plain.starts_with(part) && !has_ellipsis;
 
-        self.is_credential() && !only_begins_alike
+        self.is_credential && !only_begins_alike
     }
 }
 
@@ -107,10 +111,9 @@ impl Redactor {
                 continue;
             }
             for (secret, value) in fields(secret, plain) {
-                known.push(Known { secret, forms: Forms::of(&value), number, connection: false });
+                known.push(Known { connection: false, ..Known::new(secret, &value, number) });
             }
-            let connection = key_of(secret).is_some_and(|key| CONNECTION.contains(&key));
-            known.push(Known { secret: secret.clone(), forms: Forms::of(plain), number, connection });
+            known.push(Known::new(secret.clone(), plain, number));
         }
         Self { secrets: known, visible: None }
     }
@@ -125,7 +128,7 @@ impl Redactor {
             let others = Self::new(others).secrets.into_iter();
             redactor
                 .secrets
-                .extend(others.filter(|known| known.is_credential() && !is_common(known.forms.plain())));
+                .extend(others.filter(|known| known.is_credential && !is_common(known.forms.plain())));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
