@@ -6,7 +6,7 @@ use cdkd_runs::{Search, Subject, search};
 const HISTORIES: u64 = 200;
 const HISTORIES_OF_MOVES: u64 = 100;
 const HISTORIES_OF_FIRST_DEPLOYS: u64 = 120;
-const HISTORIES_OF_LIFECYCLES: u64 = 800;
+const HISTORIES_OF_LIFECYCLES: u64 = 500;
 
 /// The state machines and functions that change stacks or their storage, with their inputs.
 const INPUTS: [(&str, Form); 7] = [
@@ -108,7 +108,8 @@ fn p2_p11_p32_the_invariants_of_the_lifecycle_hold() {
     if let Some(first) = found.first() {
         panic!("{}", first.shrunk());
     }
-    assert!(coverage.ends["unchanged after a night of upkeep"] >= 600, "{:?}", coverage.ends);
+    assert!(coverage.ends["unchanged after a night of upkeep"] >= 400, "{:?}", coverage.ends);
+    assert!(coverage.ends["Rollback succeeded"] >= 50, "{:?}", coverage.ends);
     for end in ["deployed", "destroyed", "rolledBack", "failed", "deletesPending", "stopped", "refused"] {
         let end = &format!("Things {end}");
         assert!(

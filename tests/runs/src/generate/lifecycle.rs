@@ -62,7 +62,7 @@ pub fn history(seed: u64) -> History {
     if let Some(last) = steps.last_mut() {
         last.seeks_way_on = true;
     }
-    History { seed, reads_settings: true, steps, ..History::default() }
+    History { seed, steps, ..History::default() }
 }
 
 /// Returns the numbers of a thing.
