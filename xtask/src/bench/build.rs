@@ -60,7 +60,11 @@ pub fn measure(arguments: &Arguments) -> Result<Vec<Row>, String> {
         for (at, clock) in ["elapsed", "processor"].into_iter().enumerate() {
             let name = format!("{case:?}: {clock}").to_lowercase();
             rows.push(Row::new(&name, now[at], "s"));
-            rows.extend(before.map(|before| Row::new(format!("{name}, ratio"), now[at] / before[at], "")));
+
+            let Some(before) = before else { continue };
+            let ratio = Row::new(format!("{name}, ratio"), now[at] / before[at], "");
+            let has_bound = case == Case::TestAll && clock == "elapsed";
+            rows.push(if has_bound { ratio.below(1.0) } else { ratio });
         }
     }
 
@@ -95,6 +99,9 @@ fn in_fresh_clone(case: Case, revision: &str) -> Result<[f64; 2], String> {
     shell(&clone, script)?;
     while wait(WaitOptions::empty()).is_ok() {}
     let seconds = [start.elapsed().as_secs_f64(), processor_time()? - used];
+
+    // A case takes minutes, and a later one may fail.
+    eprintln!("{case:?} at {revision}: {:.0} s elapsed, {:.0} s of processor time", seconds[0], seconds[1]);
     fs::remove_dir_all(&clone).map_err(|error| format!("{}: {error}", clone.display()))?;
     Ok(seconds)
 }
