@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
-use cdkd_e2e::{App, Handler, QUEUE, Stack, World, import, success, world};
-use cdkd_fault_proxy::FaultRule;
-use cdkd_test_support::{ACCOUNT, Options};
+use std::time::Duration;
+
+use cdkd_e2e::{App, Handler, PATIENCE, QUEUE, Stack, World, import, success, world};
+use cdkd_fault_proxy::{FaultRule, When};
+use cdkd_test_support::{ACCOUNT, Json, Options};
 use serde_json::{Value, json};
 
 use crate::lifecycle::resources::{SEND, allow, allow_service, resource, trust};
@@ -52,6 +54,32 @@ fn named_resources_work_if_they_are_made_again_right_after_their_deletes() {
     assert_eq!(listed, [world.physical_id(name, "Subscription")]);
     let policy = &api.queue(&world.physical_id(name, "Queue")).unwrap().unwrap()["Policy"];
     assert!(policy.to_string().contains("sns.amazonaws.com"), "{policy}");
+}
+
+#[test]
+fn a_queue_is_made_again_if_its_name_becomes_free_between_two_requests() {
+    let world = world();
+    let name = "Freed";
+    let resources = json!({ "Queue": resource(QUEUE, &json!({ "QueueName": "freed" })) });
+    let api = world.aws.api();
+    world.deploy(Stack::with(name, &resources));
+    world.change_settings(&json!({ "deletion_delay": 1 }));
+    world.destroy(name);
+
+    let gate = world.aws.fault_proxy().hold(FaultRule::on("sqs", "CreateQueue").nth(1), When::Before);
+    let execution = world.start_deploy(Stack::with(name, &resources), json!({}));
+    gate.wait_until_held(PATIENCE).unwrap();
+
+    // The name stays taken until the delay has passed and a create has met it.
+    std::thread::sleep(Duration::from_secs(1));
+    assert!(api.json(Json::Sqs, "CreateQueue", &json!({ "QueueName": "freed" })).is_err());
+    gate.resume();
+
+    let outcome = api.wait(&execution).unwrap();
+    assert!(outcome.succeeded(), "{outcome}");
+    let queue = json!({ "QueueUrl": world.physical_id(name, "Queue") });
+    let tags = api.json(Json::Sqs, "ListQueueTags", &queue).unwrap();
+    assert!(tags["Tags"]["cdkd:token"].is_string(), "{tags}");
 }
 
 /// Returns a stack that exports, under its own name, a handler whose role may do this action. The handler runs `work` first.

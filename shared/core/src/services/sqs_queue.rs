@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceType, Step, document, is_on, items, tag_map, text};
+use super::{Calls, Change, MARK, ServiceType, Step, document, is_on, items, tag_map, text};
 use crate::resource_types::Service::Sqs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -41,25 +41,48 @@ const DELETED: &[&str] = &["QueueDeletedRecently", "AWS.SimpleQueueService.Queue
 fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     let name = text(queue, "QueueName");
     let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
+    let own_tags = tag_map(&items(queue, "Tags"));
     let made = |calls: &Calls<'_>, url: &Value| json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url });
+
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
     let found = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
     if let Some(url) = found.as_ref().map(|there| &there["QueueUrl"])
-        && let Some(tags) =
-            calls.try_call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": url }), GONE)?
+        && let Some(tags) = read_tags(calls, url)?
     {
-        let Err(foreign) = calls.must_be_ours(&tags["Tags"]) else { return Ok(made(calls, url)) };
+        let Err(foreign) = calls.must_be_ours(&tags) else { return Ok(made(calls, url)) };
+
         // A deleted queue may seem to exist for a minute, and only a create tells the difference. Without tags, it leaves a
         // queue that exists as it is.
-        let probe = calls.attempt(Sqs.action("CreateQueue"), input.clone())?;
-        if !probe.is_err_and(|refusal| DELETED.contains(&refusal.code.as_str())) {
-            return Err(foreign);
+        match calls.attempt(Sqs.action("CreateQueue"), input.clone())? {
+            Err(refusal) if DELETED.contains(&refusal.code.as_str()) => {}
+            Ok(_) if has_probe_made_queue(calls, url, &tags)? => {
+                calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": own_tags }))?;
+                return Ok(made(calls, url));
+            }
+            _ => return Err(foreign),
         }
     }
-    input["tags"] = tag_map(&items(queue, "Tags")).into();
+
+    input["tags"] = own_tags.into();
     // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (requirement P17).
     let created = calls.call(Sqs.action("CreateQueue"), input)?;
     Ok(made(calls, &created["QueueUrl"]))
+}
+
+/// Returns the tags of a queue, unless it is gone.
+fn read_tags(calls: &mut Calls<'_>, url: &Value) -> Step<Option<Value>> {
+    let output = calls.try_call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": url }), GONE)?;
+    Ok(output.map(|mut output| output["Tags"].take()))
+}
+
+/// If SQS has let go of the name just before the probe, that has made a queue. It has no tags, unlike the deleted one if that was cdkd's.
+fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> Step<bool> {
+    if earlier_tags[MARK].is_null() {
+        return Ok(false);
+    }
+
+    let tags = read_tags(calls, url)?;
+    Ok(tags.is_some_and(|tags| tags.as_object().is_none_or(Map::is_empty)))
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {

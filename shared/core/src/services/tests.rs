@@ -614,7 +614,8 @@ fn what_somebody_else_has_made_is_refused() {
     // A queue with the same name and another mark.
     let account = "123456789012".parse().unwrap();
     let region = "eu-west-1".parse().unwrap();
-    let responses = ["GetQueueUrl", "ListQueueTags", "CreateQueue"].map(|action| Ok(output(action)));
+    let responses =
+        ["GetQueueUrl", "ListQueueTags", "CreateQueue", "ListQueueTags"].map(|action| Ok(output(action)));
     let task = Task {
         type_name: "AWS::SQS::Queue",
         operation: CREATE,

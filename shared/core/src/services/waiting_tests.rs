@@ -53,6 +53,31 @@ fn a_queue_that_only_seems_to_exist_is_not_taken_for_that_of_somebody_else() {
 }
 
 #[test]
+fn a_queue_is_taken_for_that_of_the_probe_only_if_the_tags_of_cdkd_are_gone() {
+    let found = |action| Ok(output(action));
+    let with_tags = |tags: Value| Ok(json!({ "Tags": tags }));
+    let create = |responses: &[ServiceResult]| {
+        let all = [&[found("GetQueueUrl")][..], responses].concat();
+        play((Operation::Create, "AWS::SQS::Queue", ""), &json!({"QueueName": "q"}), &all)
+    };
+
+    let (actions, end) =
+        create(&[found("ListQueueTags"), found("CreateQueue"), Ok(json!({})), Ok(json!({}))]);
+    assert_eq!(actions, "GetQueueUrl ListQueueTags CreateQueue ListQueueTags TagQueue");
+    assert!(matches!(end, Next::Done { .. }), "{end:?}");
+
+    for responses in [
+        vec![found("ListQueueTags"), found("CreateQueue"), found("ListQueueTags")],
+        vec![found("ListQueueTags"), found("CreateQueue"), refused("QueueDoesNotExist")],
+        vec![with_tags(json!({ "team": "shop" })), found("CreateQueue")],
+        vec![with_tags(Value::Null), found("CreateQueue")],
+    ] {
+        let (_, end) = create(&responses);
+        assert!(matches!(end, Next::Failed { identifier: None, code: "AlreadyExists", .. }), "{end:?}");
+    }
+}
+
+#[test]
 fn a_poll_sends_new_code_once_the_new_settings_are_live() {
     let account = "123456789012".parse().unwrap();
     let region = "eu-west-1".parse().unwrap();
