@@ -39,6 +39,9 @@ impl Ledger {
                     && text(error, "hint").contains("`--recreate`")
             }
             (_, "InvalidRequest") => resource.to_string().contains(INVALID),
+            (_, "AlreadyExists") if text(error, "message").contains("another stack is creating it") => {
+                self.is_wanted_by_unfinished_stack(report, logical_id) || self.collides(report, logical_id)
+            }
             (_, "AlreadyExists") => self.collides(report, logical_id),
             _ => false,
         }
@@ -75,6 +78,24 @@ impl Ledger {
             }
         }
         candidates
+    }
+
+    /// Whether another stack, whose run has ended half way, wants a name that a resource has. Its create may still be open.
+    fn is_wanted_by_unfinished_stack(&self, report: &Report, logical_id: &str) -> bool {
+        let names = |logical_id: &str, resource: &Value| -> Vec<(String, String)> {
+            let candidates = self.candidates(report, logical_id, resource).into_iter();
+            candidates
+                .filter_map(|(type_name, properties)| {
+                    Some((type_name.to_owned(), unique_name(type_name, &properties)?))
+                })
+                .collect()
+        };
+        let own = names(logical_id, &report.template["Resources"][logical_id]);
+
+        let unfinished =
+            self.templates.iter().filter(|(stack, _)| **stack != report.stack && self.is_torn(**stack));
+        let mut others = unfinished.flat_map(|(_, template)| resources(template));
+        others.any(|(other, resource)| names(other, resource).iter().any(|name| own.contains(name)))
     }
 
     /// Whether a name in the template of a resource is that of a physical resource which it cannot have.

@@ -49,7 +49,7 @@ pub struct Ledger {
     /// The stacks in which a run has ended half way since the last successful one.
     pub(super) torn: BTreeSet<StackName>,
     /// The template that each stack has last begun to deploy.
-    templates: BTreeMap<StackName, Rc<Value>>,
+    pub(super) templates: BTreeMap<StackName, Rc<Value>>,
     /// How the runs have ended for the stacks with things.
     pub outcomes: Vec<String>,
 }
