@@ -1,4 +1,4 @@
-//! `cdkdctl watch` starts the real `cdk synth` before the save, and gets what a later one would have written.
+//! `cdkdctl` starts the real `cdk synth` before the save or beside `tsc`, and gets what a later one would have written.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
@@ -53,8 +53,7 @@ fn a_save_goes_live_and_a_type_error_changes_nothing() {
                 app.change_settings(|settings| settings["context"]["greeting"] = json!("4"))?;
                 app.save_greeting(3)
             });
-            assert!(said.contains("a cold process"), "{said}");
-            assert_eq!(app.live().unwrap(), json!([0, 4]));
+            assert_eq!(app.live().unwrap(), json!([0, 4]), "{said}");
         }
 
         watching.wait_until(|| app.is_standing_by()).unwrap();
@@ -94,6 +93,34 @@ fn read_assembly(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         }
     }
     files
+}
+
+#[test]
+fn a_deploy_gets_the_assembly_of_cdk_synth_and_a_type_error_leaves_it_alone() {
+    let world = world_with_assets();
+    let app = InitApp::create(&world.aws, "Typed", Runner::Tsx).unwrap();
+    let assembly = app.folder.join("cdk.out");
+    let deploy = || {
+        let output = app.cdkdctl().unwrap().arg("deploy").output().unwrap();
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+
+    let (is_deployed, said) = deploy();
+    assert!(is_deployed && said.contains("a prepared process") && !said.contains("a cold process"), "{said}");
+    assert_eq!(app.live().unwrap(), json!([0, 0]));
+    let deployed = read_assembly(&assembly);
+
+    app.save("lib/greeting.ts", "export const GREETING = '2';\nexport const COUNT: number = 'none';\n")
+        .unwrap();
+    let (is_deployed, said) = deploy();
+    assert!(!is_deployed && said.contains("TS2322") && !said.contains("the app runs"), "{said}");
+    assert_eq!(app.live().unwrap(), json!([0, 0]));
+    assert!(read_assembly(&assembly) == deployed);
+
+    app.save_greeting(0).unwrap();
+    fs::remove_dir_all(&assembly).unwrap();
+    workspace::run(app.cdk().unwrap().args(["synth", "--quiet"])).unwrap();
+    assert!(read_assembly(&assembly) == deployed);
 }
 
 #[test]

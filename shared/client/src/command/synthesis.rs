@@ -126,7 +126,7 @@ impl Synthesis<'_> {
         let arguments = SynthesisArguments { flags: flags.to_vec(), region: self.region.map(str::to_owned) };
 
         self.lock.set(None);
-        match self.standby.synthesize(arguments) {
+        match self.standby.synthesize(self.app, arguments, self.output) {
             Some(outcome) => outcome?,
             None => self.app.synthesize(flags, self.region, self.output)?,
         }

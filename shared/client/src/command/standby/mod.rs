@@ -1,7 +1,7 @@
-//! Starts the next `cdk synth` of `watch` while the user is still typing.
+//! Starts `cdk synth` ahead: while the user of `watch` is still typing, or else while `tsc` checks the types.
 //!
 //! The real CDK CLI starts the real command of the app, with a script that loads the libraries and then pauses before the first module
-//! of the user. After a save, only the app itself is left to run. `docs/internals/decisions/synthesis-starts-before-the-save.md` has
+//! of the user. After that, only the app itself is left to run. `docs/internals/decisions/synthesis-starts-before-the-save.md` has
 //! the reasons.
 
 mod app_command;
@@ -11,8 +11,9 @@ mod type_check;
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
-use cdkd_client::Result;
+use cdkd_client::{Result, sign_in_may_prompt};
 
 use self::app_command::AppCommand;
 use self::configuration::Configuration;
@@ -47,23 +48,39 @@ struct Prepared {
     configuration: Configuration,
 }
 
+/// What a paused synthesis waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Awaited {
+    Save,
+    TypeCheck,
+}
+
 impl Standby {
     /// Starts the next synthesis, if the app has a command for which that is safe.
     pub fn prepare(&self, app: &App, output: &Output) {
         let mut state = self.0.borrow_mut();
         state.prepared = None;
-        state.prepared = state.start(app, output);
+        state.prepared = state.start(app, Awaited::Save, output);
     }
 
-    /// Finishes the prepared synthesis. Returns `None` if there is none that fits, so that the caller has to run `cdk synth`.
-    pub fn synthesize(&self, arguments: SynthesisArguments) -> Option<Result<()>> {
+    /// Finishes the prepared synthesis, or runs one that starts beside `tsc`. Returns `None` if neither is possible, so that the
+    /// caller has to run a plain `cdk synth`.
+    pub fn synthesize(
+        &self,
+        app: &App,
+        arguments: SynthesisArguments,
+        output: &Output,
+    ) -> Option<Result<()>> {
         let mut state = self.0.borrow_mut();
         let has_same_arguments = state.last_arguments.as_ref() == Some(&arguments);
         state.last_arguments = Some(arguments);
-        let mut prepared = state.prepared.take()?;
-        if !has_same_arguments || prepared.configuration.has_changed() {
-            return None;
-        }
+
+        let fits = |prepared: &Prepared| has_same_arguments && !prepared.configuration.has_changed();
+        let mut prepared = match state.prepared.take().filter(fits) {
+            Some(prepared) => prepared,
+            None => state.start(app, Awaited::TypeCheck, output)?,
+        };
+
         let outcome = prepared.finish()?;
         if outcome.is_ok() {
             state.last_modules = prepared.synthesis.used_modules().unwrap_or_default();
@@ -73,26 +90,43 @@ impl Standby {
 }
 
 impl State {
-    fn start(&self, app: &App, output: &Output) -> Option<Prepared> {
+    fn start(&self, app: &App, awaited: Awaited, output: &Output) -> Option<Prepared> {
         let arguments = self.last_arguments.as_ref()?;
         // With `--verbose`, CDK prints more than a pipe holds, and would block before it starts the app.
         if cfg!(not(unix)) || output.verbose || runs_user_code_early(app, output) {
             return None;
         }
+
         let command = AppCommand::parse(&app.command()?)?;
+        // Nobody would see a question of CDK, because its messages are held back until the app runs.
+        if awaited == Awaited::TypeCheck && (command.tsc.is_none() || sign_in_may_prompt()) {
+            return None;
+        }
+
         let folder = app.source.as_ref()?.canonicalize().ok()?;
         let entry = folder.join(&command.entry).canonicalize().ok()?;
         installed(entry.parent()?, "aws-cdk-lib")?;
         let configuration = Configuration::of(&folder, &entry);
-        let synthesis = PausedSynthesis::start(&command, &entry, &self.last_modules, |command| {
-            app.with_command(command)
-                .synth_command(&arguments.flags, arguments.region.as_deref(), output)
-                .ok()
-        })?;
-        let type_check = match command.tsc {
-            Some(flags) => Some(TypeCheck::find(&folder, flags)?),
+        let mut type_check = match &command.tsc {
+            Some(flags) => Some(TypeCheck::find(&folder, flags.clone())?),
             None => None,
         };
+
+        let synthesis = PausedSynthesis::start(&command, &entry, &self.last_modules, |command| {
+            let app = app.with_command(command);
+            let mut synth = app.synth_command(&arguments.flags, arguments.region.as_deref(), output).ok()?;
+            if awaited == Awaited::Save {
+                synth.stdin(Stdio::null());
+            }
+            Some(synth)
+        })?;
+
+        // After a save the libraries are loaded, so the app itself is all that can run beside the check.
+        if awaited == Awaited::Save
+            && let Some(check) = &mut type_check
+        {
+            check.runs_first = check.writes_files();
+        }
         Some(Prepared { synthesis, type_check, configuration })
     }
 }
@@ -100,12 +134,13 @@ impl State {
 impl Prepared {
     fn finish(&mut self) -> Option<Result<()>> {
         let (before, beside) = match &self.type_check {
-            Some(check) if check.writes_files => (Some(check), None),
+            Some(check) if check.runs_first => (Some(check), None),
             check => (None, check.as_ref()),
         };
         if let Some(Err(error)) = before.map(TypeCheck::run) {
             return Some(Err(error));
         }
+
         self.synthesis.resume().ok()?;
         if let Some(Err(error)) = beside.map(TypeCheck::run) {
             // What the app says would bury the type error. It still has to end before another one writes to its folder.

@@ -1,11 +1,11 @@
-// Runs in the process of a CDK app, before the first module of the user. It loads the libraries, and then waits until `cdkdctl` says
-// that a file was saved. The process synthesizes once, so nothing of one synthesis reaches the next.
+// Runs in the process of a CDK app, before the first module of the user. It loads the libraries, and then waits until `cdkdctl` lets it
+// go on, after a save or the type check. The process synthesizes once, so nothing of one synthesis reaches the next.
 //
 // The two sides talk through files beside this one:
 //
 //   settings.json  cdkdctl  what this script has to know
 //   waiting        app      the libraries are loaded
-//   go             cdkdctl  a file was saved
+//   go             cdkdctl  the code of the user may run
 //   started        app      the code of the user runs
 //   outdated       app      what was loaded no longer fits, so `cdk synth` has to start anew
 //   modules.json   app      the files of CDK that this synthesis has used
@@ -22,7 +22,7 @@ const { isMainThread } = require("node:worker_threads");
 const beside = (name) => path.join(__dirname, name);
 /** @type {(file: string) => any} */
 const readJson = (file) => JSON.parse(fs.readFileSync(file, "utf8"));
-const wasSaved = () => fs.existsSync(beside("go"));
+const mayGoOn = () => fs.existsSync(beside("go"));
 const outdir = process.env.CDK_OUTDIR ?? "";
 const lockFile = path.join(outdir, "synth.lock");
 /** The compiler of `ts-node`, if that runs the app. */
@@ -32,9 +32,9 @@ const tsNode = Reflect.get(process, Symbol.for("ts-node.register.instance"));
  * Does work that only saves time. The synthesis itself reports whatever is wrong.
  * @param {() => unknown} work
  */
-function tryUnlessSaved(work) {
+function tryWhileWaiting(work) {
   try {
-    if (!wasSaved()) work();
+    if (!mayGoOn()) work();
   } catch {}
 }
 
@@ -90,7 +90,7 @@ function readConfiguration(file) {
 function usedClasses() {
   /** @type {Set<string>} */
   const names = new Set();
-  tryUnlessSaved(() => {
+  tryWhileWaiting(() => {
     const tree = fs.readFileSync(path.join(outdir, "tree.json"), "utf8");
     for (const [, name] of tree.matchAll(/"fqn":\s*"aws-cdk-lib\.([\w.]+)"/g)) names.add(name);
   });
@@ -104,11 +104,11 @@ function usedClasses() {
 function loadLibraries({ entry, modules }, classes) {
   const load = createRequire(entry);
   // CDK loads most of its files only when they are used.
-  for (const file of modules) tryUnlessSaved(() => load(file));
-  for (const name of classes) tryUnlessSaved(() => name.split(".").reduce((parent, part) => parent[part], load("aws-cdk-lib")));
+  for (const file of modules) tryWhileWaiting(() => load(file));
+  for (const name of classes) tryWhileWaiting(() => name.split(".").reduce((parent, part) => parent[part], load("aws-cdk-lib")));
   // Most of the time of `ts-node` goes into parsing the declarations of CDK. This file is never written or run.
   const imaginary = path.join(path.dirname(entry), "cdkd-standby.ts");
-  tryUnlessSaved(() => tsNode?.compile('import { Stack } from "aws-cdk-lib"; export const stack: Stack = new Stack();', imaginary));
+  tryWhileWaiting(() => tsNode?.compile('import { Stack } from "aws-cdk-lib"; export const stack: Stack = new Stack();', imaginary));
 }
 
 /**
@@ -187,12 +187,12 @@ function standBy(settings) {
 
   const classes = usedClasses();
   const inputs = recordInputs(() => {
-    tryUnlessSaved(() => readConfiguration(path.resolve(tsNode?.options.project ?? "tsconfig.json")));
+    tryWhileWaiting(() => readConfiguration(path.resolve(tsNode?.options.project ?? "tsconfig.json")));
     loadLibraries(settings, classes);
   });
-  tryUnlessSaved(() => warmUpValidator(settings));
+  tryWhileWaiting(() => warmUpValidator(settings));
   fs.writeFileSync(beside("waiting"), "");
-  waitUntil(settings, wasSaved);
+  waitUntil(settings, mayGoOn);
 
   const hasNewFiles = [...inputs.files].some(([file, stamp]) => stampOf(file) !== stamp);
   if (hasNewFiles || !lockAgain(lockOwner)) giveUp(settings);

@@ -2,7 +2,7 @@
 
 use std::io::{self, PipeReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -38,8 +38,7 @@ impl PausedSynthesis {
         fs::write(folder.path().join("settings.json"), settings.to_string()).ok()?;
         let (messages, writer) = io::pipe().ok()?;
         let mut command = cdk(app.with_preload(&quoted(script.to_str()?)))?;
-        let cdk =
-            command.stdin(Stdio::null()).stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
+        let cdk = command.stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
         Some(Self { cdk, messages: Some(messages), folder })
     }
 

@@ -1,4 +1,4 @@
-//! Runs the `tsc` of an app's command, beside the app if it writes no files.
+//! Runs the `tsc` of an app's command.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,21 +14,25 @@ pub struct TypeCheck {
     program: PathBuf,
     arguments: Vec<String>,
     folder: PathBuf,
-    /// Whether it compiles files that the app or its assets may need.
-    pub writes_files: bool,
+    /// Whether the app has to wait for its end.
+    pub runs_first: bool,
 }
 
 impl TypeCheck {
     /// Returns `None` if the app has no `tsc` of its own.
     pub fn find(folder: &Path, arguments: Vec<String>) -> Option<Self> {
         let program = installed(folder, ".bin/tsc")?;
-        let mut check = Self { program, arguments, folder: folder.to_owned(), writes_files: true };
-        let shown = check.command().arg("--showConfig").output().ok()?;
+        Some(Self { program, arguments, folder: folder.to_owned(), runs_first: true })
+    }
+
+    /// Whether it may compile files that the app or its assets need.
+    pub fn writes_files(&self) -> bool {
+        let Ok(shown) = self.command().arg("--showConfig").output() else { return true };
         let configuration: Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();
         let is_on = |option: &str| configuration["compilerOptions"][option] == true;
+
         // The last two options write a cache, which may lie in the folder of an asset.
-        check.writes_files = !is_on("noEmit") || is_on("incremental") || is_on("composite");
-        Some(check)
+        !is_on("noEmit") || is_on("incremental") || is_on("composite")
     }
 
     pub fn run(&self) -> Result<()> {
