@@ -17,7 +17,8 @@ steps:
   call: rewrite-template
   payload: {run: $run}
   Assign: {run: $response.run}
-- Plan: Compares the templates with the records, and keeps the plan under its id
+# By the field in this comment, `cdkdctl` knows that a deploy needs no plan first.
+- Plan: Compares the templates with the records, and keeps the plan under its id; a deploy with stopToAsk finds the same questions
   call: resolve
   end: $response.answer
 - Explain error

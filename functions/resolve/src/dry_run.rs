@@ -4,13 +4,12 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::plan::show::{self, StackView};
 use cdkd_core::references::scan;
 use cdkd_core::run::documents::adoption;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::SavedPlan;
-use cdkd_core::run::plan::{Action, Deployment, Refusal, RunPlan, StackPlan, Timing};
+use cdkd_core::run::plan::{Action, Refusal, RunPlan, StackPlan, Timing};
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::reports::destroy::DestroyOutlook;
 use cdkd_core::run::reports::masked::mask_earlier_secrets;
@@ -21,8 +20,9 @@ use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 
+use crate::predictions::predict;
 use crate::survey::Survey;
-use crate::{each, names, plans};
+use crate::{each, plans};
 
 /// How many stacks a refusal names.
 const NAMED: usize = 20;
@@ -48,7 +48,7 @@ pub(crate) async fn deploy(
         stack.plan_mut().held = prepared.held;
         stack.plan_mut().warnings.extend(prepared.warnings);
     }
-    verdict.refusals.extend(predict(invocation, &mut plan).await);
+    verdict.refusals.extend(add_predictions(invocation, &mut plan).await);
     let mut findings = Findings { notices: verdict.notices, ..Findings::default() };
     let surveyed = invocation.runs.documents(run).read_if_written::<adoption::Survey>().await?;
     findings.warnings.extend(surveyed.iter().flat_map(|survey| survey.warnings.iter().cloned()));
@@ -87,25 +87,16 @@ pub(crate) async fn deploy(
     Ok(response)
 }
 
-/// Returns what AWS will probably refuse. A deploy does not check this, because AWS has the last word.
-async fn predict(invocation: &Invocation, plan: &mut RunPlan<'_>) -> Vec<Refusal> {
+/// Adds the warnings of the predictions to the plans, and returns what AWS will probably refuse.
+async fn add_predictions(invocation: &Invocation, plan: &mut RunPlan<'_>) -> Vec<Refusal> {
+    let predictions = predict(invocation, plan).await;
+
     let mut refusals = Vec::new();
-    for position in 0..plan.stacks.len() {
-        let deployments: Vec<&Deployment> = plan.deployments().take(position + 1).collect();
-        let Some((deployment, earlier)) = deployments.split_last() else { continue };
-        let properties = check_properties(&deployment.planned.plan);
-        // A stack that CloudFormation has needs no other names, but an adoption.
-        let is_of_cloudformation =
-            plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(deployment.stack.key()));
-        let taken = if is_of_cloudformation {
-            Vec::new()
-        } else {
-            names::taken(invocation, deployment, earlier).await
-        };
-        let stack = &mut plan.stacks[position];
-        stack.plan_mut().warnings.extend(properties.warnings);
-        let errors = properties.errors.into_iter().chain(taken);
-        refusals.extend(errors.map(|error| Refusal { stack: Some(stack.key().clone()), error }));
+    for (stack, prediction) in plan.stacks.iter_mut().zip(predictions) {
+        stack.plan_mut().warnings.extend(prediction.warnings);
+        for error in prediction.errors {
+            refusals.push(Refusal { stack: Some(stack.key().clone()), error });
+        }
     }
     refusals
 }

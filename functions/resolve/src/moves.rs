@@ -33,8 +33,9 @@ pub(crate) async fn decide(
     let wanted = &task.requests.moves;
     let is_unfinished = stacks.iter().any(|stack| stack.record.has_unfinished_moves());
     let goes_back = stacks.iter().any(|stack| stack.restoration().is_some());
-    // A dry run searches even if nobody has asked for moves, so that it can offer them.
-    if !run.dry_run && !is_unfinished && !goes_back && *wanted == MoveResources::default() {
+    // These runs search even if nobody has asked for moves, so that they can offer them.
+    let makes_offers = run.dry_run || task.guards.stops_to_ask;
+    if !makes_offers && !is_unfinished && !goes_back && *wanted == MoveResources::default() {
         return Ok(Moves::default());
     }
     let mut mover = Mover::new(stacks)?;
@@ -50,7 +51,7 @@ pub(crate) async fn decide(
     let unmade = mover.account_for_entries(account)?;
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
-    if run.dry_run && !wanted.auto {
+    if makes_offers && !wanted.auto {
         // The search runs on a copy, because offered moves must not change the plan.
         let mut trial = mover.clone();
         trial.is_auto = true;

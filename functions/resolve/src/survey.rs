@@ -16,6 +16,7 @@ use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Error, Kind, Result};
 
+use crate::predictions::predict;
 use crate::{each, read};
 
 /// The answers to the questions of a plan.
@@ -27,6 +28,7 @@ pub(crate) struct Survey<'v> {
     partners: BTreeMap<RecordKey, Record>,
     producers: Vec<(Record, Paths)>,
     in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
+    predicts_refusal: bool,
     alarm: Option<Result<AlarmProblem>>,
 }
 
@@ -82,6 +84,10 @@ impl<'v> Survey<'v> {
                 survey.in_cloudformation.insert(key.clone(), resource);
             }
         }
+        if questions.predictions {
+            let predictions = predict(invocation, plan).await;
+            survey.predicts_refusal = predictions.iter().any(|prediction| !prediction.errors.is_empty());
+        }
         if let Some(triggers) = &plan.guards.triggers {
             survey.alarm = lasting(alarms::first_problem(invocation, triggers, None).await)?.transpose();
         }
@@ -96,6 +102,7 @@ impl<'v> Survey<'v> {
             partners: self.partners.clone(),
             producers: &self.producers,
             in_cloudformation: self.in_cloudformation.clone(),
+            predicts_refusal: self.predicts_refusal,
             alarm: self.alarm.clone(),
             review: None,
             now: settings::now(),

@@ -210,6 +210,12 @@ impl Client {
         self.definition(PLAN).await.is_ok()
     }
 
+    /// Whether the installation is known to stop a deploy with `stopToAsk` for everything that a plan would ask about. An earlier one
+    /// would delete a resource instead of offering to move it.
+    pub async fn stops_to_ask(&self) -> bool {
+        self.definition(PLAN).await.is_ok_and(|definition| definition.contains("stopToAsk"))
+    }
+
     /// Whether the installation is known to read the parts of an assembly.
     pub(crate) async fn reads_parts(&self) -> bool {
         self.definition(PLAN)

@@ -10,7 +10,7 @@ use cdkd_e2e::{
     world_of_cloud_control,
 };
 use cdkd_fault_proxy::{FaultRule, When};
-use cdkd_test_support::Json;
+use cdkd_test_support::{Json, Options};
 use serde_json::{Value, json};
 
 use crate::command::{folder, run, text};
@@ -167,6 +167,50 @@ fn p34_a_terminal_asks_and_a_pipeline_is_refused() {
     let (succeeded, screen) = on_terminal(&world, &["destroy", "Asked"], "n\n");
     assert!(screen.contains("AWS::SQS::Queue ! holds data") && screen.contains("Cancelled."), "{screen}");
     assert!(succeeded && world.queues("Asked") == 1, "{screen}");
+}
+
+fn count_executions(world: &World, machine: &str) -> usize {
+    let api = world.aws.api();
+    let listed = api.json(
+        Json::StepFunctions,
+        "ListExecutions",
+        &json!({ "stateMachineArn": api.machine_arn(machine) }),
+    );
+
+    listed.unwrap()["executions"].as_array().unwrap().len()
+}
+
+#[test]
+fn a_terminal_makes_a_plan_only_if_there_is_something_to_ask() {
+    let world = World::start(Options::default());
+    let deploy = |name: &str, resources: &Value, answers: &str| {
+        let app = folder(&world, name, &Stack::with("Typed", resources).into());
+        let plans = count_executions(&world, "cdkd-plan");
+        let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&app)], answers);
+        (is_deployed, count_executions(&world, "cdkd-plan") - plans, screen)
+    };
+    let with = |id: &str, value: &str| json!({ "P": setting(&json!(value)), id: setting(&json!("moves")) });
+
+    for value in ["first", "second"] {
+        let (is_deployed, plans, screen) = deploy(value, &with("Old", value), "");
+        assert!(is_deployed && plans == 0 && world.held("Typed") == value, "{screen}");
+    }
+
+    // A parameter holds no data, so the offer of a move is the only question.
+    let id = world.physical_id("Typed", "Old");
+    let (is_deployed, _, screen) = deploy("moved", &with("New", "third"), "y\n");
+    assert!(is_deployed && screen.contains("Move the equal resources"), "{screen}");
+    assert!(world.parameters("Typed").contains(&id), "{screen}");
+    let (is_deployed, plans, screen) = deploy("not-moved", &with("Last", "fourth"), "n\n");
+    assert!(is_deployed && plans == 1 && world.held("Typed") == "fourth", "{screen}");
+    assert!(!world.parameters("Typed").contains(&id), "{screen}");
+
+    let mut misspelt = with("Last", "fifth");
+    misspelt["Q"] = json!({ "Type": QUEUE, "Properties": { "VisibiltyTimeout": 5 } });
+    let (is_deployed, _, screen) = deploy("misspelt", &misspelt, "n\n");
+    assert!(!is_deployed && screen.contains("AWS will probably refuse it"), "{screen}");
+    assert_eq!((world.held("Typed").as_str(), world.queues("Typed")), ("fourth", 0));
+    assert!(!run(world.aws.api(), &["status"]).shows("Typed").contains("failed"));
 }
 
 #[test]

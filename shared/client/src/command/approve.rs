@@ -111,10 +111,11 @@ impl Approver {
         }
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(rule);
-        concerns.extend((!predictions.is_empty()).then(|| "AWS will probably refuse it".to_owned()));
+        concerns.extend((!predictions.is_empty()).then(|| approval::PREDICTED_REFUSAL.to_owned()));
         concerns.extend(has_lost_place.then(|| LOST_PLACE.to_owned()));
         if concerns.is_empty() {
-            return Ok(Consent::NotNeeded);
+            // Whoever has turned the offered moves down has seen this plan. A run that stops to ask would offer them again.
+            return Ok(if offers_moves(planned) { Consent::Confirmed } else { Consent::NotNeeded });
         }
         show();
         terminal.announce(&format!("This deploy needs your approval, because {}.", concerns.join(", and ")));
@@ -132,7 +133,7 @@ fn needs_review(input: &StartDeploy) -> bool {
     guards || input.move_resources.is_some() || !input.recreate.is_empty()
 }
 
-/// Deploys at once if nobody has to look at the plan. Otherwise plans first.
+/// Starts the deploy at once wherever the run can refuse by itself what needs an approval. Only then is a plan made and shown.
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
@@ -142,14 +143,13 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     }
 
     let ended = Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?;
+    let is_guarded = approver.asks(terminal) || has_guards(request, approver);
     match &ended.error {
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
         }
         // Values that earlier stacks have produced may need a new plan. Without a line, there is no place to lose by that.
-        Some(error)
-            if error.is(Code::PlanOutdated) && has_guards(request, approver) && !request.waits_in_line() =>
-        {
+        Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
         }
@@ -163,8 +163,14 @@ fn has_guards(request: &Request, approver: Approver) -> bool {
 
 async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
     // No account may change if the plan of another one is refused.
-    if approver.asks(terminal) || request.has_other_accounts() {
+    if request.has_other_accounts() {
         return true;
+    }
+
+    if approver.asks(terminal) {
+        // A question after the wait would cost the place in line.
+        let expects_question = request.waits_in_line() || approver.approval == Some(Approval::AnyChange);
+        return expects_question || !request.client.stops_to_ask().await;
     }
 
     has_guards(request, approver) && !approver.is_installation_proven && !request.client.obeys_guards().await
@@ -175,7 +181,7 @@ fn is_explained_by_plan(error: &Error) -> bool {
     error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
 }
 
-/// Plans, has the plan approved, and deploys. If the `earlier` run of the command was refused, only a person can let the deploy go on.
+/// Plans, has the plan approved, and deploys. If the `earlier` run of the command was refused, it goes on only on a terminal.
 async fn plan_and_deploy(
     request: &mut Request,
     approver: Approver,
@@ -184,7 +190,8 @@ async fn plan_and_deploy(
 ) -> Result<Ended> {
     let mut tries = Tries::default();
     let mut changed = earlier.map(changed_stacks).unwrap_or_default();
-    let mut refusal = earlier.and_then(|ended| ended.error.clone()).filter(is_explained_by_plan);
+    let mut refusal = earlier.and_then(|ended| ended.error.clone());
+    refusal.take_if(|error| approver.asks(terminal) || !is_explained_by_plan(error));
 
     loop {
         let planned =
@@ -283,10 +290,14 @@ fn after(changed: &[String], error: &Error) -> Error {
     Cause { message: format!("{}{done}", error.message), ..Cause::clone(error) }.into()
 }
 
+fn offers_moves(planned: &Ended) -> bool {
+    planned.shown().iter().any(|plan| !plan.offered_moves.is_empty())
+}
+
 /// Makes the plan, with the moves that it offers if a person wants them.
 async fn plan(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     let planned = request.plan(terminal).await?.succeeded()?;
-    if planned.shown().iter().all(|plan| plan.offered_moves.is_empty()) || !approver.asks(terminal) {
+    if !offers_moves(&planned) || !approver.asks(terminal) {
         return Ok(planned);
     }
     terminal.announce_plan(&planned.plan_text(terminal));

@@ -7,6 +7,9 @@ use super::stack_view::{ReaderEffect, ResourceView, StackView};
 use super::words::listed;
 use crate::input::options::Approval;
 
+/// The reason for a question about a plan with a misspelt property, or with a name that is taken.
+pub const PREDICTED_REFUSAL: &str = "AWS will probably refuse it";
+
 /// Returns the reason if the plans have changes of the kind that needs an approval.
 pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
     match approval {
@@ -59,6 +62,21 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
     ];
     let concerns: IndexSet<String> = concerns.into_iter().flatten().collect();
     Vec::from_iter(concerns)
+}
+
+/// Returns the first reason for which a run that has no saved plan stops, so that a person at a terminal can be asked.
+pub fn first_question(plans: &[StackView], approval: Approval, predicts_refusal: bool) -> Option<String> {
+    if approval == Approval::Never {
+        return None;
+    }
+
+    let mut questions = concerns(plans, Some(approval));
+    questions.extend(about(
+        "equal resources could move from",
+        stacks(plans, |plan| !plan.offered_moves.is_empty()),
+    ));
+    questions.extend(predicts_refusal.then(|| PREDICTED_REFUSAL.to_owned()));
+    questions.into_iter().next()
 }
 
 fn stacks(plans: &[StackView], counts: fn(&StackView) -> bool) -> IndexSet<&str> {

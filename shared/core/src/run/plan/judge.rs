@@ -242,7 +242,7 @@ impl Judge<'_> {
         let guards = &self.plan.guards;
         let views = plan.views(self.around);
         let reason = if guards.stops_to_ask {
-            approval::concerns(&views, Some(guards.approval)).into_iter().next()
+            approval::first_question(&views, guards.approval, self.around.predicts_refusal)
         } else {
             approval::reason(&views, guards.approval)
         };
@@ -250,7 +250,10 @@ impl Judge<'_> {
             let message = format!("the deploy needs an approval, because {reason}");
             let hint =
                 "read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`";
-            self.verdict.refuse([Error::new(Code::ApprovalRequired, message).hint(hint)]);
+            let error = Error::new(Code::ApprovalRequired, message).hint(hint);
+            // A terminal goes on with a plan, which shows the other refusals. So its run only says that it has a question.
+            let position = if guards.stops_to_ask { 0 } else { self.verdict.refusals.len() };
+            self.verdict.refusals.insert(position, Refusal { stack: None, error });
         }
         // A stack whose resources are only checked may change too.
         let changing =

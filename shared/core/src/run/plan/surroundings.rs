@@ -43,6 +43,8 @@ pub struct Questions {
     pub producers: BTreeSet<RecordKey>,
     /// For each stack, resources that it deletes, and that a stack of CloudFormation with the same name must not have.
     pub doomed: BTreeMap<RecordKey, Vec<DoomedResource>>,
+    /// Whether it matters that AWS will probably refuse a resource.
+    pub predictions: bool,
 }
 
 /// The answers to the [`Questions`]. What was not asked for is empty.
@@ -56,6 +58,8 @@ pub struct Surroundings<'s> {
     pub producers: &'s [(Record, Paths)],
     /// For each stack, one of its doomed resources that CloudFormation has.
     pub in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
+    /// Whether a resource has a misspelt property, or a name that is taken.
+    pub predicts_refusal: bool,
     /// What is wrong with the alarms of the run, or why they could not be looked at.
     pub alarm: Option<Result<AlarmProblem>>,
     /// The response of the review function or why there is none, once [`Verdict::reviewer`](super::Verdict::reviewer) was asked.
@@ -67,7 +71,7 @@ pub struct Surroundings<'s> {
 impl RunPlan<'_> {
     pub fn questions(&self, timing: Timing) -> Questions {
         let is_shown = self.is_dry_run() || self.guards.rules.function.is_some();
-        let mut questions = Questions::default();
+        let mut questions = Questions { predictions: self.guards.stops_to_ask, ..Questions::default() };
         for stack in &self.stacks {
             let key = stack.key();
             questions.doomed.insert(key.clone(), stack.doomed());
@@ -84,7 +88,8 @@ impl RunPlan<'_> {
                         questions.partners.extend(partners.filter(|partner| !self.has(partner)));
                     }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
-                    let shows_readers = is_shown && (stack.may_delete() || stack.reason().leaves());
+                    let shows_readers = (is_shown || self.guards.stops_to_ask)
+                        && (stack.may_delete() || stack.reason().leaves());
                     questions.all_records |= shows_consumers
                         || shows_readers
                         || stack.disturbs_outputs()

@@ -28,12 +28,23 @@ pub struct EndedExecution {
 }
 
 impl EndedExecution {
-    /// Whether somebody has to look at the run: it has failed, was not only a plan, and no newer run has replaced it.
+    /// Whether somebody has to look at the run: it has failed, was not only a plan, and no newer run has replaced it. Nobody has to
+    /// if it has stopped for a question.
     pub fn needs_attention(&self) -> bool {
         let input = parse(self.input.as_deref());
         let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
         let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
-        has_failed && !is_superseded && !asks_for_dry_run(&input)
+        has_failed && !is_superseded && !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
+    }
+
+    /// Whether the run has changed nothing, and the terminal that has started it goes on with a plan and a question.
+    fn has_stopped_to_ask(&self, input: &Value) -> bool {
+        let failed_with = |code: Code| self.error.as_deref() == Some(code.name());
+        let details = &parse(self.cause.as_deref())["details"];
+
+        let needs_answer = failed_with(Code::ApprovalRequired)
+            || failed_with(Code::RefusedByRule) && details["rule"] == "savedPlan";
+        input["stopToAsk"] == true && needs_answer
     }
 }
 
@@ -64,12 +75,12 @@ impl Notice {
         Self { title, text: format!("{facts}\n{step}"), chat }
     }
 
-    /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, or a search for
-    /// secrets or changes, which has alarms of its own.
+    /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, one that has
+    /// stopped for a question, or a search for secrets or changes, which has alarms of its own.
     pub fn of(run: &Run, ended: &EndedExecution) -> Option<Self> {
         let input = parse(ended.input.as_deref());
         let output = parse(ended.output.as_deref());
-        if run.operation.only_examines() || asks_for_dry_run(&input) {
+        if run.operation.only_examines() || asks_for_dry_run(&input) || ended.has_stopped_to_ask(&input) {
             return None;
         }
         let cause: Option<Cause> = serde_json::from_value(parse(ended.cause.as_deref())).ok();
@@ -209,6 +220,27 @@ mod tests {
             (ended("ABORTED", json!({}), Value::Null), false),
         ] {
             assert_eq!(ended.needs_attention(), expected, "{ended:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_that_has_only_stopped_to_ask_alarms_nobody() {
+        for (stops_to_ask, code, details, is_reported) in [
+            (true, "ApprovalRequired", json!({}), false),
+            (true, "RefusedByRule", json!({ "rule": "savedPlan" }), false),
+            (true, "RefusedByRule", json!({ "rule": "review" }), true),
+            (true, "DataLossRefused", json!({}), true),
+            (true, "ProvisioningFailed", json!({}), true),
+            (false, "ApprovalRequired", json!({}), true),
+        ] {
+            let ended = EndedExecution {
+                error: Some(code.to_owned()),
+                cause: Some(json!({ "code": code, "message": "", "details": details }).to_string()),
+                ..ended("FAILED", json!({ "stopToAsk": stops_to_ask }), Value::Null)
+            };
+
+            assert_eq!(ended.needs_attention(), is_reported, "{ended:?}");
+            assert_eq!(Notice::of(&run("deploy"), &ended).is_some(), is_reported, "{ended:?}");
         }
     }
 

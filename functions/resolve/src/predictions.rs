@@ -1,4 +1,5 @@
-//! Asks AWS in a dry run whether the fixed names of new resources are free.
+//! Predicts what AWS will refuse: a misspelt or missing property, and a fixed name that is taken. A deploy is never refused for a
+//! prediction, because AWS has the last word. At most it stops to ask.
 
 use std::time::Duration;
 
@@ -6,8 +7,8 @@ use cdkd_aws::store::journal::read_journal;
 use cdkd_aws::{Invocation, system};
 use cdkd_core::Error;
 use cdkd_core::plan::Operation;
-use cdkd_core::plan::diagnostics::{FixedName, fixed_names};
-use cdkd_core::run::plan::Deployment;
+use cdkd_core::plan::diagnostics::{FixedName, check_properties, fixed_names};
+use cdkd_core::run::plan::{Deployment, RunPlan};
 
 use crate::each;
 
@@ -15,8 +16,32 @@ use crate::each;
 const MOST: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What AWS will probably say about one stack.
+pub(crate) struct Prediction {
+    pub errors: Vec<Error>,
+    pub warnings: Vec<String>,
+}
+
+/// Returns a prediction for each deployment of a plan, in their order.
+pub(crate) async fn predict(invocation: &Invocation, plan: &RunPlan<'_>) -> Vec<Prediction> {
+    let deployments: Vec<&Deployment> = plan.deployments().collect();
+
+    let mut predictions = Vec::new();
+    for (position, deployment) in deployments.iter().enumerate() {
+        let properties = check_properties(&deployment.planned.plan);
+        let mut errors = properties.errors;
+
+        // A stack that CloudFormation has needs no other names, but an adoption.
+        if !plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(deployment.stack.key())) {
+            errors.extend(taken_names(invocation, deployment, &deployments[..position]).await);
+        }
+        predictions.push(Prediction { errors, warnings: properties.warnings });
+    }
+    predictions
+}
+
 /// Returns an error for each name of a stack that is taken. `earlier` are the stacks before it, which may give a name up in time.
-pub(crate) async fn taken(
+async fn taken_names(
     invocation: &Invocation,
     Deployment { stack, planned }: &Deployment,
     earlier: &[&Deployment],
