@@ -252,6 +252,9 @@ pub struct Deploy {
     pub is_alarm_early: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub no_early_creates: bool,
+    /// Whether it stops for everything that a person at a terminal is asked.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stops_to_ask: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -545,6 +545,7 @@ impl Player<'_> {
             "notificationArns": deploy.notifies.then(|| [format!("arn:aws:sns:{REGION}:{ACCOUNT}:deploys")]),
             "recreate": recreate.as_ref().map(|pair| [&pair.0]), "allowDataLoss": losses,
             "appName": app_name, "prune": deploy.prunes, "noEarlyCreates": deploy.no_early_creates,
+            "stopToAsk": deploy.stops_to_ask,
             "expireIn": deploy.expires.then_some("1h"), "startedBy": format!("team-{}", deploy.app),
             "rollbackTriggers": deploy.alarm.map(|_| json!({ "alarmArns": [ALARM], "monitoringTimeMinutes": 1 })),
             "moveResources": moves.then(|| tidied(json!({ "auto": deploy.moves_equal, "resources": mapping }))),

@@ -33,7 +33,7 @@ const HARMLESS: [(&str, &[&str]); 6] = [
         "it only makes a plan assume less, or a collection delete less",
         &["deploy pendingOutputs", "collect-garbage keep"],
     ),
-    ("it only refuses a run before any stack is changed", &["deploy keepOwners", "deploy stopToAsk"]),
+    ("it only refuses a run before any stack is changed", &["deploy keepOwners"]),
     ("a change set refuses the adoption if they are not those that were deployed", &["deploy texts"]),
     ("it only selects among regions", &["drift region", "scrub region", "rebuild-index region"]),
 ];

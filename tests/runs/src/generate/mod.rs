@@ -106,12 +106,27 @@ pub fn history(seed: u64, without: &[Feature]) -> History {
     for step in &mut steps {
         step.seeks_way_on = generator.chance(40);
     }
+    if seed % 8 == 6 {
+        steps.iter_mut().skip(2).step_by(2).for_each(move_to_terminal);
+    }
     let stacks_per_wave = match seed % 8 {
         3 => Some(1),
         7 => Some(2),
         _ => None,
     };
     History { seed, stacks_per_wave, abroad, reads_settings: true, steps, ..History::default() }
+}
+
+/// Gives a deploy the input that `cdkdctl` sends from a terminal. Its dry run tells whether there is anything to ask.
+fn move_to_terminal(step: &mut Step) {
+    if let Action::Deploy(deploy) = &mut step.action
+        && !deploy.options.publish_only
+    {
+        deploy.stops_to_ask = true;
+        deploy.is_planned = true;
+        deploy.options.require_approval = Approval::Broadening;
+        deploy.options.on_data_loss = OnDataLoss::Refuse;
+    }
 }
 
 impl Generator {
@@ -526,6 +541,7 @@ impl Generator {
             alarm: self.has(Feature::Rollback, 15).then(|| self.chance(70)),
             is_alarm_early: false,
             no_early_creates: false,
+            stops_to_ask: false,
         };
         deploy.is_alarm_early = deploy.alarm == Some(true) && self.chance(40);
         deploy

@@ -16,7 +16,7 @@ use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackNam
 use crate::aws::cloud::{Change, Operation, PARAMETER, QUEUE, Refusal, named_by, text};
 use crate::aws::{CDK_BUCKET, LEAKED, reference_to, settings};
 use crate::history::Rule;
-use crate::run::{Command, Run};
+use crate::run::{Command, Preview, Run};
 use crate::runtime;
 use crate::synthesis::{DEFAULT_WORD, NOTHING, asset_of};
 
@@ -194,6 +194,12 @@ impl<'a> PlannedStacks<'a> {
             }
             "ApprovalRequired" if intent.command == Command::Adopt => {
                 intent.options.require_approval == Approval::AnyChange
+            }
+            // A run stops to ask only about what its plan has shown, or what finishing a dead run has brought up.
+            "ApprovalRequired" if intent.input["stopToAsk"] == true => {
+                let has_question =
+                    |preview: &Preview| preview.refusals.iter().any(|code| code == "ApprovalRequired");
+                intent.preview.as_ref().is_none_or(has_question) || is_unsettled
             }
             "ApprovalRequired" => {
                 intent.options.require_approval != Approval::Never
