@@ -200,13 +200,7 @@ async fn target<'l>(
         return Ok(Target { attempts: Attempts::only(named), point, undone_runs: Vec::new() });
     }
 
-    let search = LastDeploy::of(input);
-    let reads = search
-        .candidates(log)
-        .into_iter()
-        .map(|run| async move { Ok::<_, Error>((run, invocation.state.summary(run).await?)) });
-    let read = try_concurrently(IN_FLIGHT, reads).await?;
-    search.choose(log, &read, &invocation.state).await.map(Target::before)
+    LastDeploy::of(input).find(log, &invocation.state).await.map(Target::before)
 }
 
 /// Returns the stacks that go back, and a warning for each stack of the target deploy that does not.

@@ -85,10 +85,7 @@ impl Client {
         let storage = &self.state_storage().await?;
         let log = self.log(storage).await?;
         let search = LastDeploy { deployer: Deployer::Anybody, stacks };
-        let read = async |run| Result::Ok((run, self.summary(storage, run).await?));
-        let read: Vec<_> =
-            stream::iter(search.candidates(&log)).map(read).buffered(READS).try_collect().await?;
-        let attempts = search.choose(&log, &read, &StoredLog { client: self, storage }).await?;
+        let attempts = Box::pin(search.find(&log, &StoredLog { client: self, storage })).await?;
         Ok(attempts.first().point(true).name())
     }
 

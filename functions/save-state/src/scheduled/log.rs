@@ -5,19 +5,38 @@ use std::collections::BTreeSet;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
+use cdkd_core::revision::log::{self, Log};
+use cdkd_core::scrub::inventory::StoredObject;
 
 use crate::{all_of, each};
 
 pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
+    let store = &invocation.aws.store;
+    let bucket = &invocation.settings.state_bucket;
+    let prefix = &invocation.settings.prefix;
+
+    // With the ids of the versions, one request deletes a thousand summaries.
+    let mut versions = Vec::new();
+    let keep = |object: StoredObject| versions.push((object.key, object.version, object.current));
+    store.all_versions(bucket, &log::listed_folder(prefix), keep).await?;
+    let current = versions.iter().filter(|(_, _, is_current)| *is_current);
+    let log = Log::of_listing(current.map(|(place, ..)| place.as_str()), prefix);
+
     // A stack that is created after the first listing has no history in it.
-    let log = invocation.state.log().await?;
     let estate = invocation.estate.list().await?;
     let deployed: BTreeSet<&RecordKey> =
         estate.records.iter().chain(&estate.locks).map(|(key, _)| key).collect();
     let obsolete = log.obsolete(|key| deployed.contains(key), settings::now());
     all_of(each(&obsolete.histories, |key| forget(invocation, key)).await)?;
-    let bucket = &invocation.settings.state_bucket;
-    all_of(each(&obsolete.summaries, |place| invocation.aws.store.purge(bucket, place, false)).await)
+
+    let summaries: BTreeSet<&str> = obsolete.summaries.into_iter().collect();
+    let mut doomed = Vec::new();
+    for (place, version, _) in versions {
+        if summaries.contains(place.as_str()) {
+            doomed.extend(version.map(|version| (place, version)));
+        }
+    }
+    store.remove_versions(bucket, &doomed).await
 }
 
 async fn forget(invocation: &Invocation, key: &RecordKey) -> Result<()> {

@@ -245,7 +245,26 @@ impl Log {
 
     /// Returns the run that has written an entry, unless that has only made other stacks follow.
     pub fn run_of(&self, entry: &EntryKey) -> Option<&LoggedRun> {
-        self.runs.iter().find(|run| run.at == entry.at && run.name == entry.run)
+        let position = self.runs.binary_search_by(|run| (entry.at, &entry.run).cmp(&(run.at, &run.name)));
+        self.runs.get(position.ok()?)
+    }
+
+    /// Returns the time since which the histories of each app have all of its runs.
+    pub fn horizons(&self, is_deployed: impl Fn(&RecordKey) -> bool) -> Horizons<'_> {
+        let mut horizons = BTreeMap::new();
+
+        for (stack, history) in &self.histories {
+            if history.is_trimmed
+                && is_deployed(stack)
+                && let Some(first) = history.entries.first()
+            {
+                for run in history.entries.iter().filter_map(|entry| self.run_of(entry)) {
+                    let horizon = horizons.entry(&run.owner).or_insert(first.at);
+                    *horizon = first.at.max(*horizon);
+                }
+            }
+        }
+        Horizons(horizons)
     }
 
     /// Returns what no rollback can need any more. `is_deployed` says whether a stack has a record.
@@ -269,8 +288,10 @@ impl Log {
                 obsolete.histories.push(stack);
             }
         }
+
+        let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
-            if now - run.at >= SHORTEST_STAY && !is_reached(run) {
+            if now - run.at >= SHORTEST_STAY && (!is_reached(run) || horizons.are_past(run)) {
                 obsolete.summaries.push(&run.place);
             }
         }
@@ -285,6 +306,17 @@ impl Log {
 
         obsolete.summaries.extend(self.needless_confirmations());
         obsolete
+    }
+}
+
+/// For each [owner](owner_of), the time of the first entry in the shortest of its histories that have been trimmed.
+pub struct Horizons<'l>(BTreeMap<&'l Option<String>, i64>);
+
+impl Horizons<'_> {
+    /// Whether a run is in no history, and its app has had so many deploys since that it can no longer go back there as a whole. A
+    /// quiet stack of the app does not change that.
+    pub fn are_past(&self, run: &LoggedRun) -> bool {
+        run.changed.is_empty() && self.0.get(&run.owner).is_some_and(|horizon| run.at < *horizon)
     }
 }
 

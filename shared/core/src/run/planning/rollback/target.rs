@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
 use super::attempts::{Attempts, LogReader};
 use super::refusal;
 use crate::assembly::glob::glob_matches;
@@ -17,6 +19,8 @@ use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 const SHORTEST: usize = 8;
 /// How many summaries are read of runs whose keys do not suggest that they are meant.
 const SEARCHED: usize = 500;
+/// How many summaries are read at once.
+const IN_FLIGHT: usize = 8;
 /// How many apps, and how many stacks of each, a refusal names.
 const NAMED: usize = 5;
 
@@ -81,6 +85,20 @@ impl NamedStacks {
             && (self.patterns.is_empty()
                 || self.patterns.iter().any(|pattern| glob_matches(pattern, key.stack.as_str())))
     }
+
+    /// Returns the time since which each of the stacks has a history. There is none if a pattern may stand for a stack without one.
+    fn recorded_since(&self, log: &Log) -> Option<i64> {
+        let mut since = None;
+
+        for name in &self.patterns {
+            let histories =
+                log.histories.iter().filter(|(key, _)| key.stack.as_str() == name && self.have(key));
+            let newest_beginning =
+                histories.filter_map(|(_, history)| Some(history.entries.first()?.at)).max()?;
+            since = since.max(Some(newest_beginning));
+        }
+        since
+    }
 }
 
 /// Whose last deploy a rollback undoes. Unless the input names stacks, it is that of the app or of the
@@ -110,66 +128,135 @@ impl LastDeploy {
         Self { deployer, stacks: NamedStacks::of(input) }
     }
 
-    /// Returns the runs whose summaries [`Self::choose`] needs, the last one first.
-    pub fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
+    /// Returns the last deploy with its earlier attempts.
+    ///
+    /// # Errors
+    /// Returns `CannotRollBack` if there is none, if several apps could be meant, or if the stacks have gone back further already.
+    pub async fn find<'l, R: LogReader>(
+        &self,
+        log: &'l Log,
+        reader: &R,
+    ) -> std::result::Result<Attempts<'l>, R::Error> {
+        let last = self.last(log, reader).await?;
+        if matches!(self.deployer, Deployer::Caller(_)) {
+            self.check_has_one_app(&last, log, reader).await?;
+        }
+
+        let attempts = Attempts::up_to(last, log, reader).await?;
+        self.check_is_not_undone(log, &attempts, reader).await?;
+        Ok(attempts)
+    }
+
+    async fn last<'l, R: LogReader>(
+        &self,
+        log: &'l Log,
+        reader: &R,
+    ) -> std::result::Result<ReadRun<'l>, R::Error> {
+        let mut candidates = self.candidates(log);
+        // The log has the newest run first, so no run after a certain match can be the last deploy.
+        if let Some(certain) =
+            candidates.iter().position(|run| self.is_own(run) == Some(true) && self.has_stacks(run))
+        {
+            candidates.truncate(certain + 1);
+        }
+
+        for runs in candidates.chunks(IN_FLIGHT) {
+            if let Some(last) = self.read_meant(runs, log, reader).await?.into_iter().next() {
+                return Ok(last);
+            }
+        }
+        Err(self.has_no_deploy().into())
+    }
+
+    /// Returns the deploys that may be meant, as far as the keys in the log tell. The last one comes first.
+    fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
+        let horizons = log.horizons(|_| true);
+        let recorded_since = self.stacks.recorded_since(log);
+        // A run has no entry in a stack that it has failed to create, or that has been destroyed since.
+        let may_lack_entry = |run: &LoggedRun| {
+            let may_lack_any =
+                !log.is_marked_complete(run) || run.changed.is_empty() && !horizons.are_past(run);
+            may_lack_any && recorded_since.is_none_or(|since| run.at <= since)
+        };
+
         let mut candidates = Vec::new();
         let mut owners = BTreeSet::new();
-        for run in log.runs.iter().filter(|run| run.is_deploy() || run.kind == RunKind::Rollback) {
-            // `None` means that the key of the run does not tell, so its summary has to be read.
-            let is_own = match (&self.deployer, &run.owner) {
-                (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
-                (Deployer::Anybody, _) => Some(true),
-                _ => None,
-            };
-            // Rollbacks stay in the list whoever has started them, because `check_is_not_undone` needs them.
-            if is_own == Some(false) && run.is_deploy() {
-                continue;
-            }
+        for run in log.runs.iter().filter(|run| run.is_deploy() && self.is_own(run) != Some(false)) {
+            let is_last_of_owner = owners.insert(&run.owner);
+            let has_stacks = self.has_stacks(run);
 
-            let has_stacks = run.changed.iter().any(|key| self.stacks.have(key));
-            let is_last_of_owner = run.is_deploy() && owners.insert(&run.owner);
-            let is_likely = has_stacks && (is_own.is_some() || is_last_of_owner || !run.is_deploy());
-            if is_likely || candidates.len() < SEARCHED {
+            let is_likely = has_stacks && (self.is_own(run).is_some() || is_last_of_owner);
+            if is_likely || candidates.len() < SEARCHED && (has_stacks || may_lack_entry(run)) {
                 candidates.push(run);
-            }
-
-            // The log has the newest run first, so no run after a certain match can be the last deploy.
-            if is_own == Some(true) && run.is_deploy() && has_stacks {
-                break;
             }
         }
         candidates
     }
 
-    /// Returns the last deploy among the [candidates](Self::candidates), with its earlier attempts.
-    ///
-    /// # Errors
-    /// Returns `CannotRollBack` if there is none, if several apps could be meant, or if the stacks have gone back further already.
-    pub async fn choose<'l, R: LogReader>(
-        &self,
-        log: &'l Log,
-        read: &[ReadRun<'l>],
-        reader: &R,
-    ) -> std::result::Result<Attempts<'l>, R::Error> {
-        let last = self.last(log, read)?;
-        let attempts = Attempts::up_to(last.clone(), log, reader).await?;
-
-        self.check_is_not_undone(log, &attempts, read)?;
-        Ok(attempts)
+    /// Whether a run is one of the deployer. `None` means that its key does not tell, so its summary has to be read.
+    fn is_own(&self, run: &LoggedRun) -> Option<bool> {
+        match (&self.deployer, &run.owner) {
+            (Deployer::Anybody, _) => Some(true),
+            (Deployer::App(name), Some(owner)) => Some(*owner == owner_of(Some(name), "")),
+            (Deployer::Caller(name), Some(owner)) if *owner == owner_of(None, name) => Some(true),
+            _ => None,
+        }
     }
 
-    fn last<'r, 'l>(&self, log: &Log, read: &'r [ReadRun<'l>]) -> Result<&'r ReadRun<'l>> {
-        let is_meant = |found: &&ReadRun<'_>| {
-            found.0.is_deploy()
-                && self.has_made(&found.1)
-                && log.touched(found).iter().any(|key| self.stacks.have(key))
-        };
-        let deploys: Vec<&ReadRun<'_>> = read.iter().filter(is_meant).collect();
-        let last = *deploys.first().ok_or_else(|| self.has_no_deploy())?;
-        if matches!(self.deployer, Deployer::Caller(_)) {
-            check_one_app(log, &deploys)?;
+    fn has_stacks(&self, run: &LoggedRun) -> bool {
+        run.changed.iter().any(|key| self.stacks.have(key))
+    }
+
+    /// Reads the summaries of deploys, and returns those that the deployer has made of the stacks.
+    async fn read_meant<'l, R: LogReader>(
+        &self,
+        runs: &[&'l LoggedRun],
+        log: &Log,
+        reader: &R,
+    ) -> std::result::Result<Vec<ReadRun<'l>>, R::Error> {
+        let read = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
+        let mut deploys: Vec<ReadRun<'l>> =
+            stream::iter(runs.iter().copied()).map(read).buffered(IN_FLIGHT).try_collect().await?;
+
+        deploys.retain(|deploy| {
+            self.has_made(&deploy.1) && log.touched(deploy).iter().any(|key| self.stacks.have(key))
+        });
+        Ok(deploys)
+    }
+
+    /// Refuses to choose if the caller has made the last deploys of several apps.
+    async fn check_has_one_app<R: LogReader>(
+        &self,
+        last: &ReadRun<'_>,
+        log: &Log,
+        reader: &R,
+    ) -> std::result::Result<(), R::Error> {
+        let candidates = self.candidates(log);
+        let mut owners = BTreeSet::new();
+        let mut stacks = BTreeSet::new();
+
+        // The caller's apps without a name have one owner, so only their stacks tell them apart.
+        let mut latest = Vec::new();
+        for run in &candidates {
+            let mut is_latest = owners.insert(&run.owner);
+            if self.is_own(run) == Some(true) || run.owner.is_none() {
+                for key in &run.changed {
+                    is_latest |= stacks.insert(key);
+                }
+            }
+            if is_latest && run.at < last.0.at {
+                latest.push(*run);
+            }
         }
-        Ok(last)
+
+        let mut deploys = vec![last.clone()];
+        deploys.extend(self.read_meant(&latest, log, reader).await?);
+        if check_one_app(log, &deploys).is_ok() {
+            return Ok(());
+        }
+
+        // An earlier deploy may connect what looks like separate apps.
+        Ok(check_one_app(log, &self.read_meant(&candidates, log, reader).await?)?)
     }
 
     fn has_made(&self, summary: &DeploySummary) -> bool {
@@ -192,25 +279,39 @@ impl LastDeploy {
 
     /// Refuses to undo the last deploy if a rollback has already gone back further. The stacks would move
     /// forward again.
-    fn check_is_not_undone(&self, log: &Log, attempts: &Attempts<'_>, read: &[ReadRun<'_>]) -> Result<()> {
+    async fn check_is_not_undone<R: LogReader>(
+        &self,
+        log: &Log,
+        attempts: &Attempts<'_>,
+        reader: &R,
+    ) -> std::result::Result<(), R::Error> {
         let (deploy, _) = attempts.last;
-        for key in log.touched(&attempts.last).iter().filter(|key| self.stacks.have(key)) {
-            let mut later = read.iter().filter(|(run, _)| run.at > deploy.at && run.changed.contains(key));
-            let Some((rollback, DeploySummary { returns_to: Some(point), .. })) = later.next() else {
+        let mut unchecked = log.touched(&attempts.last);
+        unchecked.retain(|key| self.stacks.have(key));
+
+        // For each stack, only the newest rollback counts.
+        for rollback in log.runs.iter().filter(|run| run.at > deploy.at && run.kind == RunKind::Rollback) {
+            let stacks: Vec<RecordKey> =
+                unchecked.extract_if(.., |key| rollback.changed.contains(key)).collect();
+            if stacks.is_empty() {
                 continue;
-            };
-            let undone = log
-                .histories
-                .get(key)
-                .and_then(|history| point.undone(key, history).ok())
-                .unwrap_or_default();
-            if undone.iter().any(|entry| entry.at < attempts.first().at && entry.occasion.is_deploy()) {
-                let message = format!(
-                    "the run `{}` has undone the last deploy of {key} already, and earlier ones too",
-                    rollback.name
-                );
-                return Err(refusal(message)
-                    .hint(format!("name the deploy that you want, such as `--to {}`", point.name())));
+            }
+            let Some(point) = reader.read_summary(rollback).await?.returns_to else { continue };
+
+            for key in &stacks {
+                let undone = log
+                    .histories
+                    .get(key)
+                    .and_then(|history| point.undone(key, history).ok())
+                    .unwrap_or_default();
+                if undone.iter().any(|entry| entry.at < attempts.first().at && entry.occasion.is_deploy()) {
+                    let message = format!(
+                        "the run `{}` has undone the last deploy of {key} already, and earlier ones too",
+                        rollback.name
+                    );
+                    let hint = format!("name the deploy that you want, such as `--to {}`", point.name());
+                    return Err(refusal(message).hint(hint).into());
+                }
             }
         }
         Ok(())
@@ -219,7 +320,7 @@ impl LastDeploy {
 
 /// Refuses to choose if the deploys of a caller are those of several apps which still have stacks. Deploys belong to the same app if
 /// they give the same name, or have a stack in common.
-fn check_one_app(log: &Log, deploys: &[&ReadRun<'_>]) -> Result<()> {
+fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     struct App<'d> {
         last: &'d LoggedRun,
         names: BTreeSet<&'d String>,

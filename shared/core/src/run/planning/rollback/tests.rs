@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt as _;
@@ -9,7 +10,7 @@ use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
 use crate::plan::restoration::{Restoration, identity_of};
-use crate::revision::history::{Before, RunKind};
+use crate::revision::history::{self, Before, RunKind};
 use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::state::{AppMembership, Deploy, ResourceState};
@@ -34,6 +35,8 @@ fn revision() -> Before {
 struct Account {
     places: Vec<String>,
     summaries: BTreeMap<i64, DeploySummary>,
+    /// How many summaries the last search has read.
+    reads: Cell<usize>,
 }
 
 impl Account {
@@ -82,6 +85,16 @@ impl Account {
         self
     }
 
+    /// Deletes all but the last entries of a stack.
+    fn trimmed(mut self, stack: &str, kept: usize) -> Self {
+        let folder = history::folder(&key(stack), "cdkd");
+        let entries: Vec<String> = self.places.extract_if(.., |place| place.starts_with(&folder)).collect();
+
+        self.places.extend(entries.into_iter().rev().take(kept));
+        self.places.push(history::trimmed_marker(&key(stack), "cdkd"));
+        self
+    }
+
     fn log(&self) -> Log {
         Log::of_listing(self.places.iter().map(String::as_str), "cdkd")
     }
@@ -90,9 +103,8 @@ impl Account {
         let log = self.log();
         let patterns = stacks.iter().map(|&name| name.to_owned()).collect();
         let search = LastDeploy { deployer, stacks: NamedStacks { patterns, region: None } };
-        let read: Vec<_> =
-            search.candidates(&log).into_iter().map(|run| (run, self.summaries[&run.at].clone())).collect();
-        search.choose(&log, &read, self).now_or_never().unwrap().map(|attempts| attempts.first().at)
+        self.reads.set(0);
+        search.find(&log, self).now_or_never().unwrap().map(|attempts| attempts.first().at)
     }
 
     fn scope<'a>(&'a self, log: &'a Log, rollback_to: &str) -> RollbackScope<'a> {
@@ -114,6 +126,7 @@ impl LogReader for Account {
     type Error = Error;
 
     async fn read_summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
+        self.reads.set(self.reads.get() + 1);
         Ok(self.summaries[&run.at].clone())
     }
 
@@ -257,11 +270,81 @@ fn the_last_deploy_is_found_behind_any_number_of_others() {
 }
 
 #[test]
+fn the_search_for_the_last_deploy_reads_no_more_behind_the_deploys_of_others() {
+    let mut account = Account::default().deploy(1, Some("shop"), &["+A"]).deploy(2, Some("shop"), &["~A"]);
+    for at in 3..1200 {
+        let kind = if at % 10 == 0 { RunKind::Rollback } else { RunKind::Deploy };
+        account = account.run(at, kind, None, &["~B"]);
+    }
+    let account = account.trimmed("B", 20);
+
+    let table: [(_, &[&str]); 4] = [
+        (app("shop"), &[]),
+        (Deployer::Anybody, &["A"]),
+        (Deployer::Anybody, &["A", "NeverDeployed"]),
+        (Deployer::Anybody, &["A*"]),
+    ];
+    for (deployer, stacks) in table {
+        assert_eq!(account.last_deploy(deployer, stacks).unwrap(), 2);
+        assert_eq!(account.reads.get(), 1, "{stacks:?}");
+    }
+}
+
+#[test]
+fn a_caller_with_one_app_reads_only_the_last_deploys_of_its_stacks() {
+    let mut account = Account::default().deploy(1, None, &["+Quiet", "+Busy"]);
+    for at in 2..1000 {
+        account = account.deploy(at, None, &["Quiet", "~Busy"]);
+    }
+
+    assert_eq!(account.last_deploy(Deployer::Caller("ci".to_owned()), &[]).unwrap(), 999);
+    assert_eq!(account.reads.get(), 2);
+}
+
+#[test]
+fn a_deploy_whose_only_stack_was_destroyed_is_still_the_last() {
+    let shop = Some("shop");
+    let mut account = Account::default();
+    for at in 1..30 {
+        account = account.deploy(at, shop, &["~A"]);
+    }
+    let account = account.deploy(30, shop, &["A", "?Destroyed"]).trimmed("A", 20);
+
+    assert_eq!(account.last_deploy(app("shop"), &[]).unwrap(), 30);
+    assert_eq!(account.last_deploy(Deployer::Anybody, &["*"]).unwrap(), 30);
+}
+
+#[test]
+fn a_quiet_stack_keeps_only_its_own_runs_in_the_log() {
+    let shop = Some("shop");
+    let mut account =
+        Account::default().deploy(1, shop, &["+Quiet", "+Busy"]).deploy(2, Some("blog"), &["+Blog"]);
+    for at in 3..=100 {
+        account = account.deploy(at, shop, &["Quiet", "~Busy"]);
+    }
+    let log = account.deploy(101, Some("blog"), &["Blog", "?Failed"]).trimmed("Busy", 20).log();
+
+    assert_eq!(log.obsolete(|_| true, 89 * DAY).summaries, [""; 0]);
+    let obsolete = log.obsolete(|_| true, 100 * DAY).summaries;
+    let kept: Vec<i64> = log
+        .runs
+        .iter()
+        .rev()
+        .filter(|run| !obsolete.contains(&run.place.as_str()))
+        .map(|run| run.at)
+        .collect();
+    assert_eq!(kept, [1, 2].into_iter().chain(81..=101).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_caller_with_several_apps_has_to_say_which_is_meant() {
     let caller = || Deployer::Caller("ci".to_owned());
     let one =
         Account::default().deploy(1, None, &["+A"]).deploy(2, None, &["+B"]).deploy(3, None, &["~A", "B"]);
     assert_eq!(one.last_deploy(caller(), &[]).unwrap(), 3);
+    let connected =
+        Account::default().deploy(1, None, &["+A", "+B"]).deploy(2, None, &["~A"]).deploy(3, None, &["~B"]);
+    assert_eq!(connected.last_deploy(caller(), &[]).unwrap(), 3);
     let refusal = one.deploy(4, None, &["&A", "+C"]).last_deploy(caller(), &[]).unwrap_err();
     assert!(refusal.message().contains("`run-of-4-o-clock` of C; `run-of-3-o-clock` of A, B"), "{refusal}");
 }
