@@ -15,6 +15,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::estate::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::extract::UnindexedRecord;
 use cdkd_core::references::index::Index;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
@@ -101,14 +102,34 @@ async fn update_index(
 }
 
 /// Enters the exports of stacks that the index lacks. If the index was lost, these are all stacks of the region.
-async fn complete_index(region: &Region, lacking: &[RecordKey], invocation: &Invocation) -> Result<()> {
+///
+/// It may also be the entry in `references.json` that is wrong, because an earlier read has overwritten a later one. Then it is
+/// corrected, or each batch would read that record again.
+async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation: &Invocation) -> Result<()> {
+    let mut changed = Vec::new();
+    let mut deleted = BTreeSet::new();
+
     let complete = async |index: &mut Index| {
-        for keys in lacking.chunks(RECORDS_AT_ONCE) {
-            read_into(index, keys, invocation).await;
+        changed.clear();
+        deleted.clear();
+
+        for records in lacking.chunks(RECORDS_AT_ONCE) {
+            let keys: Vec<RecordKey> = records.iter().map(|record| record.key.clone()).collect();
+            let etags: BTreeMap<_, _> = records.iter().map(|record| (&record.key, &record.etag)).collect();
+            let mut read = read_into(index, &keys, invocation).await;
+
+            deleted.extend(gone(&keys, &read));
+            read.retain(|(key, etag, _)| etag.is_some() && etag.as_ref() != etags.get(key).copied());
+            changed.extend(read);
         }
         Ok(())
     };
-    invocation.index.change(region, complete).await.map(drop)
+    invocation.index.change(region, complete).await?;
+
+    if !changed.is_empty() || !deleted.is_empty() {
+        invocation.estate.change_references(region, &changed, DeletedRecords::These(&deleted)).await?;
+    }
+    Ok(())
 }
 
 /// Reads records, updates their entries in `index`, and returns the records.

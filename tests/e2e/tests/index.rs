@@ -88,6 +88,40 @@ fn an_event_that_is_delivered_again_finds_the_remaining_owner_of_an_export() {
     assert_eq!(index(&aws).unwrap()["exports"]["vpc"]["value"], "Later");
 }
 
+#[test]
+fn a_stale_entry_is_corrected_by_the_first_batch_that_reads_its_record() {
+    let aws = LocalAws::start(&Options::default().fault_proxy()).unwrap();
+    let api = aws.api();
+    let bucket = aws.state_bucket();
+    api.json(Json::Events, "RemoveTargets", &json!({"Rule": "cdkd-index", "Ids": ["queue"]})).unwrap();
+    let send = |stack: &str| api.invoke("cdkd-rebuild-index", &batch([&place(stack)])).unwrap();
+    for stack in ["Changed", "Gone", "Other"] {
+        api.put_object(bucket, &place(stack), &record(stack, stack, "x")).unwrap();
+        send(stack);
+    }
+
+    // A slow writer puts back what it had read before two records changed.
+    let stale = api.get_object(bucket, REFERENCES).unwrap().unwrap();
+    api.put_object(bucket, &place("Changed"), &record("Changed", "renamed", "x")).unwrap();
+    api.delete_object(bucket, &place("Gone")).unwrap();
+    send("Changed");
+    send("Gone");
+    api.put_object(bucket, REFERENCES, &stale).unwrap();
+
+    let reads_of_others = || {
+        let mark = aws.fault_proxy().last();
+        send("Other");
+        let log = aws.fault_proxy().log(mark);
+        log.iter()
+            .filter(|request| request.resource.contains("/Changed/") || request.resource.contains("/Gone/"))
+            .count()
+    };
+    assert!(reads_of_others() > 0);
+    assert_eq!(reads_of_others(), 0);
+    let stacks = &references(&aws)["stacks"];
+    assert!(stacks["Gone"].is_null() && stacks["Changed"]["says"]["exports"]["renamed"] == "x", "{stacks}");
+}
+
 /// Another tool writes a record, changes it and deletes it, and the index follows. What the function itself
 /// writes does not invoke it again (requirement F4).
 #[test]

@@ -152,6 +152,14 @@ pub struct References {
     entries: BTreeMap<StackName, (String, RecordReferences)>,
 }
 
+/// A record whose extract has an export that the index of exports lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnindexedRecord {
+    pub key: RecordKey,
+    /// The `ETag` of the version from which the extract was taken.
+    pub etag: String,
+}
+
 impl References {
     /// Reads the document. Returns `None` if it is invalid or from another [`EXTRACTOR`]. Then it is created again.
     pub fn parse(body: &[u8], region: &Region) -> Option<Self> {
@@ -194,11 +202,16 @@ impl References {
     }
 
     /// Returns the stacks that export a name which is not among the `indexed` ones.
-    pub fn unindexed(&self, region: &Region, indexed: &BTreeSet<String>) -> Vec<RecordKey> {
-        let is_lacking =
-            |extract: &RecordReferences| extract.exports.keys().any(|name| !indexed.contains(name));
-        let lacking = self.entries.iter().filter(|(_, (_, extract))| is_lacking(extract));
-        lacking.map(|(stack, _)| RecordKey::new(stack.clone(), region.clone())).collect()
+    pub fn unindexed(&self, region: &Region, indexed: &BTreeSet<String>) -> Vec<UnindexedRecord> {
+        let mut lacking = Vec::new();
+
+        for (stack, (etag, extract)) in &self.entries {
+            if extract.exports.keys().any(|name| !indexed.contains(name)) {
+                let key = RecordKey::new(stack.clone(), region.clone());
+                lacking.push(UnindexedRecord { key, etag: etag.clone() });
+            }
+        }
+        lacking
     }
 
     /// Removes a stack that no longer exists. Returns whether it had an entry.
