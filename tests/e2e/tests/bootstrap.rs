@@ -324,3 +324,20 @@ fn a18_an_estate_without_records_goes_whole_and_can_be_made_again() {
     assert!(notifications.contains("theirs") && notifications.contains("EventBridge"), "{notifications}");
     world.deploy(Stack::with("First", &parameter));
 }
+
+#[test]
+fn a_new_state_bucket_lets_old_versions_expire_and_an_existing_one_keeps_them() {
+    let world = World::start(Options::default());
+    let bucket = world.aws.state_bucket();
+    let lifecycle = || setting(&world, "us-east-1", bucket, "lifecycle");
+
+    let rule = lifecycle();
+    assert!(rule.contains("<NoncurrentDays>90<") && !rule.contains("<Expiration"), "{rule}");
+
+    // This is the bucket of an earlier version of cdkd, or one whose owner has removed the rule.
+    world.aws.api().rest("s3", http::Method::DELETE, &format!("/{bucket}?lifecycle"), &[], &[]).unwrap();
+    for force in [false, true] {
+        bootstrap(&world, &json!({ "assets": false, "force": force }));
+        assert_eq!(lifecycle(), "");
+    }
+}

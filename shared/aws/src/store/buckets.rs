@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::operation::get_bucket_notification_configuration::GetBucketNotificationConfigurationOutput;
+use aws_sdk_s3::types::builders::LifecycleRuleBuilder;
 use aws_sdk_s3::types::{
     BucketLifecycleConfiguration, BucketLocationConstraint, BucketVersioningStatus,
     CreateBucketConfiguration, Delete, EventBridgeConfiguration, ExpirationStatus, LifecycleExpiration,
-    LifecycleRule, LifecycleRuleFilter, NotificationConfiguration, ObjectIdentifier,
-    PublicAccessBlockConfiguration, ServerSideEncryption, ServerSideEncryptionByDefault,
+    LifecycleRule, LifecycleRuleFilter, NoncurrentVersionExpiration, NotificationConfiguration,
+    ObjectIdentifier, PublicAccessBlockConfiguration, ServerSideEncryption, ServerSideEncryptionByDefault,
     ServerSideEncryptionConfiguration, ServerSideEncryptionRule, Tag, Tagging, VersioningConfiguration,
 };
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
@@ -27,6 +28,9 @@ use crate::{Aws, Invocation, system};
 
 /// How often the settings of a bucket are written again, after pauses of a second, if S3 does not find it.
 const TRIES: u32 = 20;
+/// How long a new state bucket keeps a version that has been replaced, and how many of the last ones it keeps longer.
+const DAYS_OF_OLD_VERSIONS: i32 = 90;
+const KEPT_OLD_VERSIONS: i32 = 10;
 
 /// What a bucket is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +167,10 @@ impl<'a> Bucket<'a> {
         if self.purpose == Purpose::Responses && !missing.is_empty() {
             self.expire().await?;
         }
+        // A bucket that has had versions keeps them all. `force` does not say whether it has.
+        if missing.contains(&Setting::Versioning) && (is_new || !force) {
+            self.expire_old_versions().await?;
+        }
         for setting in &missing {
             match setting {
                 Setting::Access => self.block_access().await?,
@@ -179,15 +187,45 @@ impl<'a> Bucket<'a> {
 
     /// Lets S3 delete every object after a day.
     async fn expire(&self) -> Result<()> {
+        let after_a_day = LifecycleExpiration::builder().days(1).build();
+
+        self.set_lifecycle(LifecycleRule::builder().id("answers").expiration(after_a_day)).await
+    }
+
+    /// Lets S3 delete old versions, unless the bucket has rules of its own. Each deploy adds versions of its records.
+    async fn expire_old_versions(&self) -> Result<()> {
+        let old_versions = NoncurrentVersionExpiration::builder()
+            .noncurrent_days(DAYS_OF_OLD_VERSIONS)
+            .newer_noncurrent_versions(KEPT_OLD_VERSIONS)
+            .build();
+        let rule = LifecycleRule::builder().id("old-versions").noncurrent_version_expiration(old_versions);
+
+        let request = self.s3.get_bucket_lifecycle_configuration().bucket(self.name);
+        let response = request.expected_bucket_owner(self.account).send().await;
+        let result = match self.optional(response, "NoSuchLifecycleConfiguration", "read the expiry of") {
+            Ok(None) => self.set_lifecycle(rule).await,
+            other => other.map(drop),
+        };
+
+        match result {
+            // The bucket works without the rule, so a service control policy must not keep it from being set up.
+            Err(error) if error.code() == Code::AccessDenied => {
+                tracing::warn!(error = error.message(), "the state bucket keeps all old versions");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Makes this the only lifecycle rule of the bucket, for all objects.
+    async fn set_lifecycle(&self, rule: LifecycleRuleBuilder) -> Result<()> {
         let refused = |error| {
             Error::new(Code::InternalError, format!("a lifecycle rule that S3 does not take: {error}"))
         };
-        let rule = LifecycleRule::builder()
-            .id("answers")
-            .status(ExpirationStatus::Enabled)
-            .filter(LifecycleRuleFilter::builder().prefix("").build())
-            .expiration(LifecycleExpiration::builder().days(1).build());
+        let rule =
+            rule.status(ExpirationStatus::Enabled).filter(LifecycleRuleFilter::builder().prefix("").build());
         let rules = BucketLifecycleConfiguration::builder().rules(rule.build().map_err(refused)?);
+
         let request = self.s3.put_bucket_lifecycle_configuration().bucket(self.name);
         let request = request.lifecycle_configuration(rules.build().map_err(refused)?);
         self.check(request.expected_bucket_owner(self.account).send().await, "set the expiry of").map(drop)
