@@ -9,11 +9,14 @@
 //! [`cdkd_core::scrub`] decides what is a secret and what takes its place. This function reads and writes, and takes the lock
 //! of a stack whose record it has to change.
 
+mod documents;
 mod examine;
 mod finish;
+mod knowledge;
 mod list;
 mod matches;
 mod remove;
+mod unit;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};

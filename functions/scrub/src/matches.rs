@@ -1,6 +1,5 @@
 //! Finds the values of secrets in the objects of a unit, and reads the evidence that says which of them are leaks.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use cdkd_aws::Invocation;
@@ -9,7 +8,8 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::scrub::report::Findings;
 
-use crate::examine::{Body, Examiner, Knowledge};
+use crate::documents::Body;
+use crate::knowledge::Knowledge;
 
 #[derive(Default)]
 pub(crate) struct Matches {
@@ -20,54 +20,42 @@ pub(crate) struct Matches {
 
 /// `stacks` are those whose values the objects may have.
 pub(crate) async fn find_matches(
-    examiner: &Examiner<'_>,
+    invocation: &Invocation,
     bodies: &[Body],
     stacks: &BTreeSet<RecordKey>,
     region: &Region,
     knowledge: &mut Knowledge,
 ) -> Result<Matches> {
-    if knowledge.secrets.redactor.is_empty() && knowledge.secrets.lost.is_empty() {
+    let prefix = &invocation.settings.prefix;
+    if knowledge.is_empty() {
         return Ok(Matches::default());
     }
 
     // Mostly there is no match, or only one of a setting in what cdkd has written. Then nothing more has to be read.
-    let matches = search(examiner, bodies, region, knowledge).await?;
+    let matches = search(bodies, prefix, region, knowledge)?;
     let may_have_leaked =
         matches.findings.has_matches_by_chance() && knowledge.evidence.has_foreign_records();
     if matches.findings.is_empty() && !may_have_leaked {
         return Ok(matches);
     }
 
-    let invocation = examiner.invocation;
     for key in stacks {
-        knowledge.evidence.add_stack(&current_documents(invocation, key).await?, &invocation.settings.prefix);
+        knowledge.evidence.add_stack(&current_documents(invocation, key).await?, prefix);
     }
-    search(examiner, bodies, region, knowledge).await
+    search(bodies, prefix, region, knowledge)
 }
 
 /// Searches each object, and adds those with any match to the evidence.
-async fn search(
-    examiner: &Examiner<'_>,
-    bodies: &[Body],
-    region: &Region,
-    knowledge: &mut Knowledge,
-) -> Result<Matches> {
+fn search(bodies: &[Body], prefix: &str, region: &Region, knowledge: &mut Knowledge) -> Result<Matches> {
     let mut matches = Matches::default();
-    for (object, body) in bodies {
-        let body = match body {
-            Some(body) => Some(Cow::Borrowed(body)),
-            None => examiner.body(object).await?.map(Cow::Owned),
-        };
-        let (Some(body), Some(kind)) = (body, Kind::of(&object.key, &examiner.invocation.settings.prefix))
-        else {
-            continue;
-        };
 
-        let (found, _) = knowledge.clean(&kind, object, &body)?;
+    for (object, body) in bodies {
+        let Some(kind) = Kind::of(&object.key, prefix) else { continue };
+        let (found, _) = knowledge.clean(&kind, object, body)?;
         if found.is_empty() {
             continue;
         }
-        knowledge.evidence.add_version(&kind, &body);
+        knowledge.evidence.add_version(&kind, body);
         matches.findings.add(object, &found, region.as_str(), |number| knowledge.secrets.is_newest(number));
         if found.iter().any(|finding| !finding.is_by_chance()) {
             matches.with_secrets.push(object.clone());

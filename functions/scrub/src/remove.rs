@@ -13,19 +13,18 @@ use cdkd_core::scrub::report::Examined;
 use cdkd_core::state::lock::Liveness;
 use cdkd_core::{Code, Error, Result};
 
-use crate::examine::{Examiner, Knowledge};
+use crate::knowledge::Knowledge;
 
 /// Removes the secrets from objects. What cannot be removed now is left for the next search, with a warning.
 ///
 /// Fails with `StackLocked` while another run works on the stack, and with `StateConflict` if another writer was faster.
 pub(crate) async fn remove(
-    search: &Examiner<'_>,
+    invocation: &Invocation,
+    run: &Run,
     objects: &[StoredObject],
     knowledge: &Knowledge,
     examined: &mut Examined,
 ) -> Result<()> {
-    let invocation = search.invocation;
-    let run = search.run;
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
     let (of_state, of_runs): (Vec<&StoredObject>, Vec<_>) =
@@ -63,7 +62,7 @@ pub(crate) async fn remove(
     }
     let doomed: Vec<_> = doomed.difference(&alive).cloned().collect();
     store.remove_versions(&settings.state_bucket, &doomed).await?;
-    examined.removed_versions = doomed.len();
+    examined.removed_versions += doomed.len();
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use cdkd_e2e::{Gate, Stack, World, world, world_with_time_limit};
-use cdkd_fault_proxy::{FaultRule, When};
+use cdkd_fault_proxy::{FaultRule, LogEntry, When};
 use cdkd_test_support::{Api, Json, Options};
 use serde_json::{Value, json};
 
@@ -399,4 +399,58 @@ fn a_search_can_die_anywhere_and_the_next_one_finishes() {
     }
     assert_eq!(world.deploy(stack).word(), "unchanged");
     world.check_put_down("Mortal");
+}
+
+/// Writes a version of a record that has a megabyte. `password` is the value of its output.
+fn put_large(world: &World, password: &str) {
+    let record = json!({
+        "version": 9, "stackName": "Old", "region": "us-east-1", "resources": {}, "outputs": { "Password": password },
+        "lastModified": 1,
+    });
+    let body = format!("{record}{}", " ".repeat(1_000_000));
+
+    world.aws.api().put_object(world.aws.state_bucket(), &state("Old"), body.as_bytes()).unwrap();
+}
+
+#[test]
+fn a_search_gets_further_in_each_invocation_however_many_versions_a_stack_has() {
+    // With this limit, each invocation ends after one slice.
+    let world = World::start(Options::default().fault_proxy().time_limit(19));
+    let api = world.aws.api();
+    make_lone_secret(&world);
+    let versions = || api.list_versions(world.aws.state_bucket(), &state("Old")).unwrap().len();
+    let reads = |mark: u64| {
+        let is_read = |request: &LogEntry| {
+            request.function.as_deref() == Some("cdkd-scrub")
+                && request.operation == "GetObject"
+                && request.resource.ends_with(&state("Old"))
+        };
+        world.since(mark).into_iter().filter(is_read).count()
+    };
+
+    // Only the oldest version says which secret to look for, and it is in another slice than most of the plaintexts.
+    put_large(&world, "{{resolve:secretsmanager:lone/s}}");
+    for version in 1..40 {
+        put_large(&world, if version % 10 == 5 { "plain-of-lone-1" } else { "Another-Text-42" });
+    }
+    let run = scrub(&world, &json!({ "dryRun": true }));
+    assert_eq!((run.word().as_str(), versions()), ("found", 40));
+    let run = scrub(&world, &json!({}));
+    let report =
+        api.get_object(world.aws.runs_bucket(), run.output()["report"].as_str().unwrap()).unwrap().unwrap();
+    let report: Value = serde_json::from_slice(&report).unwrap();
+    assert_eq!(report["secrets"][0]["places"][0]["versions"], 4, "{report}");
+    assert_eq!((run.word().as_str(), versions()), ("cleaned", 36));
+    assert_eq!(world.find("plain-of-lone-1"), [""; 0]);
+    assert_eq!(scrub(&world, &json!({})).word(), "clean");
+
+    let mark = world.mark();
+    assert_eq!((scrub(&world, &json!({})).word().as_str(), reads(mark)), ("clean", 0));
+
+    // The new value stands in all versions but the first.
+    let rotation = json!({ "SecretId": "lone/s", "SecretString": "Another-Text-42" });
+    api.json(Json::SecretsManager, "PutSecretValue", &rotation).unwrap();
+    assert_eq!(scrub(&world, &json!({})).word(), "cleaned");
+    assert_eq!(world.find("Another-Text-42"), [""; 0]);
+    assert_eq!(versions(), 2);
 }

@@ -16,6 +16,8 @@ use crate::run::reports::timeline;
 const BATCH_OBJECTS: usize = 10_000;
 /// How many bytes the objects of one batch have at most, unless a single stack has more.
 const BATCH_BYTES: u64 = 500_000_000;
+/// How many versions one batch lists at most, with those that need not be read, unless a single stack has more.
+const BATCH_LISTED: usize = 50_000;
 
 /// One version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -157,6 +159,16 @@ pub struct Unit {
     /// The secrets with which the known versions were found clean.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretVersions>,
+    /// Whether one of these has a new value, which may stand in the known versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rotated: bool,
+}
+
+impl Unit {
+    /// Returns the objects that have to be searched in any case.
+    pub fn unsearched(&self) -> impl Iterator<Item = &StoredObject> {
+        self.objects.iter().filter(|object| self.rotated || !object.known)
+    }
 }
 
 /// The objects of a listing, by what they belong to.
@@ -225,13 +237,13 @@ impl Inventory {
 
     /// Returns the units that have to be examined, and the number of stacks that have not changed since they were clean.
     ///
-    /// `clean` has what earlier runs have found, by region, and `rotated` says whether a secret has a value that they did
+    /// `clean` has what earlier runs have found, by region, and `is_rotated` says whether a secret has a value that they did
     /// not know.
     pub fn changed(
         self,
         selection: &Selection,
         clean: &BTreeMap<Region, CleanStacks>,
-        rotated: impl Fn(&SecretVersions) -> bool,
+        is_rotated: impl Fn(&SecretVersions) -> bool,
     ) -> (Vec<Unit>, usize) {
         let runs = self.runs.into_iter().map(|(run, (stacks, objects))| {
             (Owner::Run { run, stacks: stacks.into_iter().collect() }, objects)
@@ -245,19 +257,19 @@ impl Inventory {
                 Owner::Run { .. } => None,
             };
             let mut secrets = Vec::new();
-            let still_clean = earlier.filter(|earlier| !earlier.secrets.iter().any(&rotated));
-            if let Some(earlier) = still_clean {
+            if let Some(earlier) = earlier {
                 earlier.mark_known(&mut objects);
                 secrets.clone_from(&earlier.secrets);
             }
-            if still_clean.is_some() || matches!(owner, Owner::Run { .. }) {
+            if earlier.is_some() || matches!(owner, Owner::Run { .. }) {
                 // Documents of runs never change.
                 let until = clean.values().map(|clean| clean.runs_until).max().unwrap_or_default();
                 for object in objects.iter_mut().filter(|object| object.version.is_none()) {
                     object.known = object.modified < until;
                 }
             }
-            if objects.iter().all(|object| object.known) {
+            let rotated = secrets.iter().any(&is_rotated);
+            if !rotated && objects.iter().all(|object| object.known) {
                 unchanged += usize::from(matches!(owner, Owner::Stack(_)));
                 continue;
             }
@@ -271,7 +283,7 @@ impl Inventory {
             for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
                 object.known &= earlier.contains(&object.key);
             }
-            units.push(Unit { owner, objects, secrets });
+            units.push(Unit { owner, objects, secrets, rotated });
         }
         (units, unchanged)
     }
@@ -283,20 +295,26 @@ pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
     let mut batches: Vec<Vec<Unit>> = Vec::new();
     let mut objects = 0;
     let mut bytes = 0;
+    let mut listed = 0;
+
     for unit in units {
-        let unread = unit.objects.iter().filter(|object| !object.known);
-        let (own_objects, own_bytes) =
-            unread.fold((0, 0), |(objects, bytes), object| (objects + 1, bytes + object.size));
-        let fits = objects + own_objects <= BATCH_OBJECTS && bytes + own_bytes <= BATCH_BYTES;
+        let own_objects = unit.unsearched().count();
+        let own_bytes: u64 = unit.unsearched().map(|object| object.size).sum();
+        let own_listed = unit.objects.len();
+
+        let fits = objects + own_objects <= BATCH_OBJECTS
+            && bytes + own_bytes <= BATCH_BYTES
+            && listed + own_listed <= BATCH_LISTED;
         if fits && let Some(batch) = batches.last_mut() {
             batch.push(unit);
         } else {
             batches.push(vec![unit]);
-            objects = 0;
-            bytes = 0;
+            (objects, bytes, listed) = (0, 0, 0);
         }
+
         objects += own_objects;
         bytes += own_bytes;
+        listed += own_listed;
     }
     batches
 }
@@ -384,7 +402,7 @@ mod tests {
     fn owners(units: &[Unit]) -> Vec<String> {
         let name = |unit: &Unit| match &unit.owner {
             Owner::Stack(key) => {
-                format!("{key} {}", unit.objects.iter().filter(|object| !object.known).count())
+                format!("{key} {}", unit.unsearched().count())
             }
             Owner::Run { run, stacks } => format!("run {run} of {}", stacks.len()),
         };
@@ -449,6 +467,7 @@ mod tests {
             owner: Owner::Stack(RecordKey::parse("S", "eu-west-1").unwrap()),
             objects: vec![StoredObject { size, ..object("k", "v", 0) }; objects],
             secrets: Vec::new(),
+            rotated: false,
         };
         let sizes = |units: Vec<Unit>| batches(units).iter().map(Vec::len).collect::<Vec<_>>();
         let half = BATCH_OBJECTS / 2;

@@ -14,6 +14,7 @@
 //! Nothing here has plaintexts of its own: they are in the [`Redactor`](crate::secrets::redactor::Redactor) that the
 //! caller makes.
 
+pub mod backlog;
 pub mod clean;
 pub mod cleaner;
 pub mod document;

@@ -50,6 +50,17 @@ pub struct FoundSecret {
     pub places: Vec<SecretLocation>,
 }
 
+impl FoundSecret {
+    /// Adds since when the same secret stood elsewhere, and whether it has had that value since.
+    fn add_times(&mut self, other: &Self) {
+        self.since = self.since.min(other.since);
+        self.rotated = match (self.rotated, other.rotated) {
+            (Some(own), Some(others)) => Some(own && others),
+            (own, others) => own.or(others),
+        };
+    }
+}
+
 /// A place in which a secret stood.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SecretLocation {
@@ -109,6 +120,53 @@ impl Examined {
             error: None,
             reads: Vec::new(),
             clean: None,
+        }
+    }
+
+    /// Adds what was found in further objects.
+    pub fn add(&mut self, findings: &Findings, dry_run: bool) {
+        self.merge(findings.secrets(), |versions, more| versions + more);
+
+        let outcome = match (dry_run, findings.left) {
+            _ if findings.is_empty() => Outcome::Clean,
+            (true, _) => Outcome::Found,
+            (false, true) => Outcome::Left,
+            (false, false) => Outcome::Cleaned,
+        };
+        self.outcome = self.outcome.max(outcome);
+    }
+
+    /// Adds what an earlier try has found and begun to remove, partly in the same objects.
+    pub fn add_earlier_try(&mut self, earlier: Vec<FoundSecret>) {
+        self.merge(earlier, usize::max);
+        self.outcome = self.outcome.max(Outcome::Cleaned);
+    }
+
+    /// `count` says in how many versions a secret stood at a place that both know.
+    fn merge(&mut self, secrets: Vec<FoundSecret>, count: fn(usize, usize) -> usize) {
+        for secret in secrets {
+            let is_same = |known: &&mut FoundSecret| {
+                known.reference == secret.reference && known.region == secret.region
+            };
+            let Some(known) = self.secrets.iter_mut().find(is_same) else {
+                self.secrets.push(secret);
+                continue;
+            };
+
+            known.add_times(&secret);
+            for place in secret.places {
+                match known
+                    .places
+                    .iter_mut()
+                    .find(|other| other.object == place.object && other.path == place.path)
+                {
+                    Some(other) => {
+                        other.versions = count(other.versions, place.versions);
+                        other.remedy = other.remedy.take().or(place.remedy);
+                    }
+                    None => known.places.push(place),
+                }
+            }
         }
     }
 
@@ -196,21 +254,6 @@ impl Findings {
         })
     }
 
-    /// Adds what an earlier try has found and removed.
-    pub fn extend(&mut self, earlier: Vec<FoundSecret>) {
-        for secret in earlier {
-            let known = self.secrets.entry((secret.reference.clone(), secret.region.clone()));
-            let known = known.or_insert_with(|| FoundSecret { places: Vec::new(), ..secret.clone() });
-            known.since = known.since.min(secret.since);
-            for place in secret.places {
-                if !known.places.iter().any(|other| other.object == place.object && other.path == place.path)
-                {
-                    known.places.push(place);
-                }
-            }
-        }
-    }
-
     /// Returns the secrets, each with its places.
     pub fn secrets(&self) -> Vec<FoundSecret> {
         self.secrets.values().cloned().collect()
@@ -244,11 +287,7 @@ impl Report {
             let known = all
                 .entry((&secret.reference, &secret.region))
                 .or_insert_with(|| FoundSecret { places: Vec::new(), ..secret.clone() });
-            known.since = known.since.min(secret.since);
-            known.rotated = match (known.rotated, secret.rotated) {
-                (Some(a), Some(b)) => Some(a && b),
-                (a, b) => a.or(b),
-            };
+            known.add_times(secret);
             known.places.extend(secret.places.clone());
         }
         let mut all: Vec<FoundSecret> = all.into_values().collect();

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::clean::SecretVersions;
 use super::inventory::Unit;
 use super::report::Examined;
 use crate::name::Region;
@@ -49,6 +50,39 @@ pub struct BeforeRemoval {
     pub examined: Examined,
 }
 
+/// How far the examination of the [backlog](super::backlog) of one unit has come. The numbers are positions in the backlog.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BacklogProgress {
+    pub execution: String,
+    /// Up to here it is known to which secrets the objects refer.
+    pub read: usize,
+    /// The objects that name a secret or a producer which no other has named before them.
+    pub informative: Vec<usize>,
+    /// Up to here the objects have been searched and cleaned.
+    pub searched: usize,
+    /// The secrets for which the first slice was searched.
+    pub secrets: Option<Vec<SecretVersions>>,
+    /// Whether a later slice was searched for other secrets, or other values of them.
+    pub has_other_secrets: bool,
+    /// What has been found so far.
+    pub examined: Examined,
+}
+
+impl BacklogProgress {
+    pub const fn new(execution: String, examined: Examined) -> Self {
+        Self {
+            execution,
+            read: 0,
+            informative: Vec::new(),
+            searched: 0,
+            secrets: None,
+            has_other_secrets: false,
+            examined,
+        }
+    }
+}
+
 document!(SearchPlan, "scrub/plan.json", execution);
 
 document!(Batch, "scrub/batch", execution);
@@ -56,3 +90,5 @@ document!(Batch, "scrub/batch", execution);
 document!(BatchResult, "scrub/examined", execution);
 
 document!(BeforeRemoval, "scrub/found", execution);
+
+document!(BacklogProgress, "scrub/backlog", execution);

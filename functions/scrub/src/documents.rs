@@ -1,0 +1,285 @@
+//! Reads the documents of stacks and runs, and finds out which secrets they mention.
+//!
+//! A stack may have the secrets of stacks from which it imports. So these are read first, also if they belong to another batch.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use cdkd_aws::Invocation;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::scrub::backlog::Division;
+use cdkd_core::scrub::clean::SecretVersions;
+use cdkd_core::scrub::inventory::{Kind, Owner, StoredObject, Unit, objects_of_earlier_deploys};
+use cdkd_core::scrub::{record, template};
+use cdkd_core::value::Secret;
+use cdkd_core::{Code, Error, Result};
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde_json::{Map, Value};
+use tokio::sync::OnceCell;
+use zeroize::Zeroizing;
+
+/// How many objects of one stack are read at the same time.
+const OBJECTS: usize = 16;
+/// How many bytes are kept of producers that a consumer has read before their own turn.
+const BYTES_AHEAD: u64 = 16_000_000;
+
+/// An object with its content.
+pub(crate) type Body = (StoredObject, Vec<u8>);
+
+/// What documents say about secrets.
+#[derive(Clone, Default)]
+pub(crate) struct Mentions {
+    /// The references to secrets, each with the region in which it is read.
+    pub secrets: BTreeSet<Secret>,
+    /// The plaintexts of secrets that AWS has generated.
+    pub generated: Vec<(Secret, Zeroizing<String>)>,
+    /// The stacks from which secrets may come.
+    pub producers: BTreeSet<RecordKey>,
+}
+
+impl Mentions {
+    /// Adds what an object says. Returns whether any of that is new.
+    ///
+    /// Fails with `InvalidState` if a record cannot be parsed, because nobody knows which secrets it has.
+    pub fn add(&mut self, object: &StoredObject, body: &[u8], prefix: &str, region: &Region) -> Result<bool> {
+        let before = self.count();
+
+        match Kind::of(&object.key, prefix) {
+            Some(Kind::Record(key)) => {
+                self.add_record(&parsed(object, record::parse(body))?, region);
+                self.producers.remove(&lock_of(&key));
+            }
+            Some(Kind::OldRecord(_)) => self.add_record(&parsed(object, record::parse(body))?, region),
+            Some(_) if template::may_have_secrets(body) => self.secrets.extend(template::references(body)),
+            _ => {}
+        }
+        Ok(self.count() > before)
+    }
+
+    fn add_record(&mut self, fields: &Map<String, Value>, region: &Region) {
+        self.secrets.extend(record::references(fields));
+        self.producers.extend(record::producers(fields, region).iter().map(lock_of));
+        for generated in record::generated_secrets(fields) {
+            self.add_generated(generated);
+        }
+    }
+
+    /// Adds a secret that AWS has generated. It mostly stands in many versions of a record.
+    fn add_generated(&mut self, generated: (Secret, Zeroizing<String>)) {
+        if !self.generated.contains(&generated) {
+            self.generated.push(generated);
+        }
+    }
+
+    fn count(&self) -> usize {
+        self.secrets.len() + self.generated.len() + self.producers.len()
+    }
+
+    /// Whether an earlier search has looked for all of these secrets. `region` is that of the stack.
+    pub fn are_among(&self, searched: &[SecretVersions], region: &Region) -> bool {
+        let searched: BTreeSet<Secret> = searched.iter().map(SecretVersions::secret).collect();
+
+        self.secrets.iter().all(|secret| searched.contains(&with_region(secret, region)))
+    }
+}
+
+/// What was read of a stack.
+struct ReadStack {
+    /// Its recent objects that are new, until its own examination takes them.
+    bodies: RefCell<Option<Vec<Body>>>,
+    mentions: Mentions,
+    /// Whether the stack has any document.
+    exists: bool,
+}
+
+/// Reads the documents for one batch.
+pub(crate) struct Documents<'d> {
+    invocation: &'d Invocation,
+    /// The units of the batch by their stacks.
+    units: BTreeMap<&'d RecordKey, &'d Unit>,
+    stacks: RefCell<BTreeMap<RecordKey, Rc<OnceCell<Rc<ReadStack>>>>>,
+    bytes_ahead: Cell<u64>,
+}
+
+impl<'d> Documents<'d> {
+    pub fn new(invocation: &'d Invocation, units: &'d [Unit]) -> Self {
+        let stack = |unit: &'d Unit| match &unit.owner {
+            Owner::Stack(key) => Some((key, unit)),
+            Owner::Run { .. } => None,
+        };
+
+        Self {
+            invocation,
+            units: units.iter().filter_map(stack).collect(),
+            stacks: RefCell::default(),
+            bytes_ahead: Cell::new(0),
+        }
+    }
+
+    /// Returns the recent objects of a unit that no earlier search has found clean, and what all of its known objects mention.
+    pub async fn new_objects(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
+        if let Owner::Stack(key) = &unit.owner {
+            let stack = Rc::clone(self.cell(key).get_or_try_init(|| self.read_stack(unit, region)).await?);
+            if let Some(bodies) = stack.bodies.take() {
+                return Ok((bodies, stack.mentions.clone()));
+            }
+        }
+
+        self.read_unit(unit, region).await
+    }
+
+    async fn read_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
+        let (bodies, mentions) = self.read_unit(unit, region).await?;
+
+        Ok(Rc::new(ReadStack { bodies: RefCell::new(Some(bodies)), mentions, exists: true }))
+    }
+
+    async fn read_unit(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
+        let mut mentions = Mentions::default();
+        // What the known objects mention was remembered.
+        mentions.secrets.extend(unit.secrets.iter().map(SecretVersions::secret));
+        if let Owner::Run { stacks, .. } = &unit.owner {
+            mentions.producers.extend(stacks.iter().cloned());
+        }
+
+        let bodies = self.read_mentions(&new_and_recent(unit), &mut mentions, region).await?;
+        Ok((bodies, mentions))
+    }
+
+    /// Reads objects, and adds what they mention.
+    pub async fn read_mentions(
+        &self,
+        objects: &[&StoredObject],
+        mentions: &mut Mentions,
+        region: &Region,
+    ) -> Result<Vec<Body>> {
+        let bodies = self.read(objects).await?;
+
+        for (object, body) in &bodies {
+            mentions.add(object, body, &self.invocation.settings.prefix, region)?;
+        }
+        Ok(bodies)
+    }
+
+    /// Reads those of the objects that still exist.
+    pub async fn read(&self, objects: &[&StoredObject]) -> Result<Vec<Body>> {
+        let store = &self.invocation.aws.store;
+        let settings = &self.invocation.settings;
+
+        let read = async |object: &StoredObject| {
+            let found = match &object.version {
+                Some(version) => store.get_listed(&settings.state_bucket, &object.key, version).await?,
+                None => store.get(&settings.runs_bucket, &object.key).await?,
+            };
+            Ok::<_, Error>(found.map(|found| (object.clone(), found.body)))
+        };
+        let bodies: Vec<Option<Body>> =
+            futures::stream::iter(objects.iter().copied()).map(read).buffered(OBJECTS).try_collect().await?;
+        Ok(bodies.into_iter().flatten().collect())
+    }
+
+    /// Whether a stack has documents, or may have. The name of one that has none may contain a secret.
+    pub async fn exist_for(&self, key: &RecordKey) -> bool {
+        self.producer(key).await.map_or(true, |stack| stack.exists)
+    }
+
+    /// Adds the secrets that other stacks may have passed on, also through further stacks.
+    pub async fn add_passed_on(&self, mentions: &mut Mentions) -> Result<()> {
+        let mut seen = BTreeSet::new();
+
+        while let Some(key) = mentions.producers.difference(&seen).next().cloned() {
+            let producer = self.producer(&key).await.map_err(|error| {
+                let message =
+                    format!("{key} may have passed a secret on, and cannot be examined: {}", error.message());
+                Error::new(error.code(), message)
+            })?;
+
+            let passed_on = &producer.mentions;
+            mentions.secrets.extend(passed_on.secrets.iter().map(|secret| with_region(secret, &key.region)));
+            mentions.producers.extend(passed_on.producers.iter().cloned());
+            for generated in &passed_on.generated {
+                mentions.add_generated(generated.clone());
+            }
+            seen.insert(key);
+        }
+        Ok(())
+    }
+
+    /// Reads a stack for its consumers, once. One of this batch is read as its own examination needs it, while memory lasts.
+    async fn producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
+        let read = || async {
+            if let Some(unit) = self.units.get(key) {
+                let size: u64 = new_and_recent(unit).iter().map(|object| object.size).sum();
+                if self.bytes_ahead.get() + size <= BYTES_AHEAD {
+                    self.bytes_ahead.set(self.bytes_ahead.get() + size);
+                    return self.read_stack(unit, &key.region).await;
+                }
+            }
+            self.read_deployed(key).await
+        };
+
+        self.cell(key).get_or_try_init(read).await.cloned()
+    }
+
+    fn cell(&self, key: &RecordKey) -> Rc<OnceCell<Rc<ReadStack>>> {
+        Rc::clone(self.stacks.borrow_mut().entry(key.clone()).or_default())
+    }
+
+    /// Reads the current records, revisions and templates of a stack, and keeps only what they mention.
+    async fn read_deployed(&self, root: &RecordKey) -> Result<Rc<ReadStack>> {
+        let store = &self.invocation.aws.store;
+        let settings = &self.invocation.settings;
+        let mut keys = vec![root.clone()];
+        keys.extend(self.invocation.state.records().nested(root).await?);
+
+        let mut mentions = Mentions::default();
+        let mut exists = false;
+        for key in keys {
+            let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
+            let earlier = objects_of_earlier_deploys(
+                templates.iter().map(|object| (object.key.as_str(), object.modified)),
+            );
+            let places =
+                templates.into_iter().map(|object| object.key).filter(|place| !earlier.contains(place));
+
+            for place in places.chain([key.state(&settings.prefix)]) {
+                let Some(object) = store.get(&settings.state_bucket, &place).await? else { continue };
+                let stored = StoredObject {
+                    key: place,
+                    version: object.version,
+                    etag: object.etag,
+                    size: 0,
+                    modified: object.last_modified,
+                    current: true,
+                    known: false,
+                };
+                mentions.add(&stored, &object.body, &settings.prefix, &key.region)?;
+                exists = true;
+            }
+        }
+        Ok(Rc::new(ReadStack { bodies: RefCell::new(None), mentions, exists }))
+    }
+}
+
+fn new_and_recent(unit: &Unit) -> Vec<&StoredObject> {
+    let mut objects = Division::new(unit).recent;
+    objects.retain(|object| !object.known);
+    objects
+}
+
+/// Returns a secret with the region in which it is read.
+fn with_region(secret: &Secret, region: &Region) -> Secret {
+    secret.clone().of(None, region.as_str())
+}
+
+pub(crate) fn parsed(
+    object: &StoredObject,
+    record: serde_json::Result<Map<String, Value>>,
+) -> Result<Map<String, Value>> {
+    record.map_err(|error| {
+        Error::new(Code::InvalidState, format!("`{}` is not a record: {error}", object.key))
+            .hint("restore an earlier version of the object, or delete it if the stack is gone")
+    })
+}

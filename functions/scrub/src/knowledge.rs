@@ -1,0 +1,158 @@
+//! Reads the values of the secrets that a unit mentions, and what its templates say about their places.
+
+use std::collections::BTreeMap;
+
+use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
+use cdkd_aws::settings::Settings;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::references::export_state::lock_of;
+use cdkd_core::revision::Revision;
+use cdkd_core::scrub::cleaner::Finding;
+use cdkd_core::scrub::evidence::Evidence;
+use cdkd_core::scrub::inventory::{Kind, StoredObject};
+use cdkd_core::scrub::template::{self, Wanted};
+use cdkd_core::scrub::{document, record, revision};
+use cdkd_core::state::Record;
+use cdkd_core::state::tree::path_of;
+use cdkd_core::template::{Lookup, Lookups};
+use cdkd_core::value::Secret;
+use cdkd_core::{Result, format};
+
+use crate::documents::{Body, Mentions, parsed};
+
+/// Everything that is needed to clean the documents of a unit.
+pub(crate) struct Knowledge {
+    pub secrets: SearchedSecrets,
+    pub evidence: Evidence,
+    /// What the templates say about each record.
+    wanted: BTreeMap<RecordKey, Wanted>,
+}
+
+impl Knowledge {
+    /// Reads the values of the secrets, and evaluates the templates among `bodies`.
+    pub async fn read(
+        bodies: &[Body],
+        mentions: &Mentions,
+        region: &Region,
+        values: &SecretValues,
+        settings: &Settings,
+    ) -> Result<Self> {
+        let account = &settings.account;
+        let records = current_records(bodies, &settings.prefix);
+        let lookups = Lookups::default();
+        let mut secrets = mentions.secrets.clone();
+        let mut wanted = BTreeMap::new();
+
+        // References that the templates put together are known after the first evaluation, and whether a reference to `ssm`
+        // is a secret after its values were read.
+        for _ in 0..3 {
+            wanted.clear();
+            for (key, (record, template)) in &records {
+                let evaluated = template::wanted(template, record, key, account, &lookups)?;
+                secrets.extend(evaluated.secrets());
+                wanted.insert(key.clone(), evaluated);
+
+                // A deploy that failed may have sent secrets that the deployed template does not have.
+                let attempted = key.attempted_template(&settings.prefix);
+                let attempted = bodies.iter().find(|(object, _)| object.current && object.key == attempted);
+                if let Some((_, body)) = attempted
+                    && let Ok(evaluated) = template::wanted(body, record, key, account, &lookups)
+                {
+                    secrets.extend(evaluated.secrets());
+                }
+            }
+
+            let asked = lookups.take_asked();
+            for lookup in &asked {
+                if let Lookup::Token(token) = lookup {
+                    secrets.insert(Secret::own(token));
+                }
+            }
+            values.of(&secrets, region, &[]).await?;
+
+            let found = values.looked_up(&asked, region);
+            if found.is_empty() {
+                break;
+            }
+            lookups.extend(found);
+        }
+
+        let secrets = values.of(&secrets, region, &mentions.generated).await?;
+        Ok(Self { secrets, evidence: Evidence::new(account, region), wanted })
+    }
+
+    /// Whether there is no secret to search for.
+    pub fn is_empty(&self) -> bool {
+        self.secrets.redactor.is_empty() && self.secrets.lost.is_empty()
+    }
+
+    /// Returns what could not be evaluated in the templates.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.wanted.values().flat_map(|wanted| wanted.warnings.clone())
+    }
+
+    /// Finds the secrets in an object. Returns its new content, unless it is as it was.
+    ///
+    /// Fails with `InvalidState` if a record cannot be parsed.
+    pub fn clean(
+        &self,
+        kind: &Kind,
+        object: &StoredObject,
+        body: &[u8],
+    ) -> Result<(Vec<Finding>, Option<Vec<u8>>)> {
+        let SearchedSecrets { redactor, lost, .. } = &self.secrets;
+        match kind {
+            Kind::Record(_) | Kind::OldRecord(_) => {
+                let nothing = Wanted::default();
+                let wanted = if let Kind::Record(key) = kind { self.wanted.get(key) } else { None };
+                let fields = parsed(object, serde_json::from_slice(body))?;
+                let (found, mut cleaned) =
+                    record::clean(&fields, wanted.unwrap_or(&nothing), redactor, lost, &self.evidence);
+                if let (Kind::Record(key), Some(cleaned)) = (kind, &mut cleaned) {
+                    revision::renew_checksum(key, body, cleaned);
+                }
+                Ok((found, cleaned.map(|fields| serde_json::to_vec_pretty(&fields).unwrap_or_default())))
+            }
+            _ => Ok(document::clean(body, redactor, lost, &self.evidence)),
+        }
+    }
+}
+
+/// Returns the current records whose templates may refer to secrets, each with its template.
+fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record, Vec<u8>)> {
+    let current = || {
+        let current = bodies.iter().filter(|(object, _)| object.current);
+        current.filter_map(|(object, body)| Some((object, Kind::of(&object.key, prefix)?, body.as_slice())))
+    };
+    if !current().any(|(_, _, body)| template::may_have_secrets(body)) {
+        return BTreeMap::new();
+    }
+    // Records in plain text are those of other tools. So the newest revision counts also if the record no longer names it.
+    let revisions = current().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
+    let has_choice = revisions.clone().nth(1).is_some();
+    let named = current().find_map(|(_, kind, body)| match kind {
+        Kind::Record(key) if has_choice => {
+            Some(key.revision(prefix, &Record::parse(body, &key).ok()?.deploy()?.revision?))
+        }
+        _ => None,
+    });
+    let newest = revisions.max_by_key(|(object, ..)| (Some(&object.key) == named.as_ref(), object.modified));
+    let revision = newest.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
+    let mut records = BTreeMap::new();
+    for (_, kind, body) in current() {
+        let Kind::Record(key) = kind else { continue };
+        let kept = current().find(|(object, ..)| object.key == key.kept_template(prefix));
+        let of_revision = || revision.templates.get(path_of(&lock_of(&key), &key).unwrap_or_default());
+        let template = kept.map(|(_, _, template)| template.to_vec());
+        let Some(template) = template.or_else(|| Some(of_revision()?.to_string().into_bytes())) else {
+            continue;
+        };
+        if !template::may_have_secrets(&template) && !template::may_have_secrets(body) {
+            continue;
+        }
+        if let Ok(record) = Record::parse(body, &key) {
+            records.insert(key, (record, template));
+        }
+    }
+    records
+}

@@ -1,0 +1,233 @@
+//! Examines one stack or run: first its [backlog](cdkd_core::scrub::backlog), if it has one, and then its recent objects.
+//!
+//! Any object may mention a secret that stands in another. So the objects of the backlog that no search has seen are read once for
+//! what they mention, before anything is searched. After a rotation that is known, and each object is read once.
+
+use std::collections::BTreeSet;
+
+use cdkd_core::Result;
+use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::scrub::backlog::Division;
+use cdkd_core::scrub::clean::CleanStack;
+use cdkd_core::scrub::evidence::Evidence;
+use cdkd_core::scrub::inventory::{Owner, StoredObject, Unit};
+use cdkd_core::scrub::report::{Examined, Findings, Outcome};
+use cdkd_core::scrub::steps::{BacklogProgress, BeforeRemoval};
+
+use crate::documents::{Body, Mentions};
+use crate::examine::Examiner;
+use crate::knowledge::Knowledge;
+use crate::matches::{Matches, find_matches};
+use crate::remove::remove;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Status {
+    Finished,
+    /// The next invocation goes on from the progress that is stored.
+    OutOfTime,
+}
+
+pub(crate) struct UnitSearch<'s> {
+    examiner: &'s Examiner<'s>,
+    unit: &'s Unit,
+    division: Division<'s>,
+    region: Region,
+    /// The name of the unit in the documents of the search.
+    part: String,
+    /// The references whose plaintexts were found in stacks.
+    leaked: &'s BTreeSet<String>,
+    mentions: Mentions,
+    progress: BacklogProgress,
+}
+
+impl<'s> UnitSearch<'s> {
+    pub fn new(
+        examiner: &'s Examiner<'s>,
+        unit: &'s Unit,
+        part: String,
+        leaked: &'s BTreeSet<String>,
+    ) -> Self {
+        let region = match &unit.owner {
+            Owner::Stack(key) => key.region.clone(),
+            Owner::Run { .. } => examiner.invocation.settings.region.clone(),
+        };
+        let progress =
+            BacklogProgress::new(examiner.run.execution.clone(), Examined::new(unit.owner.clone()));
+
+        Self {
+            examiner,
+            unit,
+            division: Division::new(unit),
+            region,
+            part,
+            leaked,
+            mentions: Mentions::default(),
+            progress,
+        }
+    }
+
+    /// Returns what has been found, also after a failure.
+    pub fn into_result(self) -> Examined {
+        self.progress.examined
+    }
+
+    pub async fn run(&mut self) -> Result<Status> {
+        let Examiner { invocation, run, documents, values, .. } = self.examiner;
+        if !self.division.backlog.is_empty()
+            && let Some(progress) = invocation.runs.documents(run).own_part(&self.part).await?
+        {
+            self.progress = progress;
+        }
+
+        let mut bodies;
+        (bodies, self.mentions) = documents.new_objects(self.unit, &self.region).await?;
+        if self.read_backlog(&mut bodies).await? == Status::OutOfTime {
+            return Ok(Status::OutOfTime);
+        }
+        self.add_producers().await?;
+
+        // A value that was no secret when the known objects were examined may be one now.
+        let searches_known = self.unit.rotated || !self.mentions.are_among(&self.unit.secrets, &self.region);
+        if searches_known {
+            let known: Vec<&StoredObject> =
+                self.division.recent.iter().copied().filter(|object| object.known).collect();
+            bodies.extend(documents.read_mentions(&known, &mut self.mentions, &self.region).await?);
+            documents.add_passed_on(&mut self.mentions).await?;
+        }
+
+        let mut knowledge =
+            Knowledge::read(&bodies, &self.mentions, &self.region, values, &invocation.settings).await?;
+        if self.search_backlog(&mut knowledge, searches_known).await? == Status::OutOfTime {
+            return Ok(Status::OutOfTime);
+        }
+
+        self.progress.examined.warnings.extend(knowledge.warnings());
+        let findings = self.search(bodies, &mut knowledge).await?;
+        let examined = &mut self.progress.examined;
+        examined.warnings.extend(findings.warning(&self.unit.owner));
+
+        let is_stack = matches!(self.unit.owner, Owner::Stack(_));
+        if is_stack && examined.outcome == Outcome::Clean && !self.progress.has_other_secrets {
+            examined.clean = Some(CleanStack::new(&self.unit.objects, knowledge.secrets.versions));
+        }
+        Ok(Status::Finished)
+    }
+
+    /// Notes the producers for the report, and adds the secrets that they may have passed on.
+    async fn add_producers(&mut self) -> Result<()> {
+        let documents = &self.examiner.documents;
+
+        self.progress.examined.reads.clear();
+        for producer in &self.mentions.producers {
+            if documents.exist_for(producer).await {
+                self.progress.examined.reads.push(producer.clone());
+            }
+        }
+        documents.add_passed_on(&mut self.mentions).await
+    }
+
+    /// Finds out what the new objects of the backlog mention. Those that are the first to mention something join `bodies`, so that
+    /// they are the last to be deleted, and each invocation can learn it from them.
+    async fn read_backlog(&mut self, bodies: &mut Vec<Body>) -> Result<Status> {
+        let documents = &self.examiner.documents;
+        let prefix = &self.examiner.invocation.settings.prefix;
+
+        let positions = self.progress.informative.iter();
+        let informative: Vec<&StoredObject> =
+            positions.filter_map(|position| self.division.backlog.get(*position).copied()).collect();
+        bodies.extend(documents.read_mentions(&informative, &mut self.mentions, &self.region).await?);
+
+        while let slice @ [_, ..] = self.division.slice(self.progress.read) {
+            let new: Vec<&StoredObject> = slice.iter().copied().filter(|object| !object.known).collect();
+            for (object, body) in documents.read(&new).await? {
+                if self.mentions.add(&object, &body, prefix, &self.region)? {
+                    let offset = slice.iter().position(|listed| **listed == object);
+                    self.progress.informative.extend(offset.map(|offset| self.progress.read + offset));
+                    bodies.push((object, body));
+                }
+            }
+
+            self.progress.read += slice.len();
+            if new.is_empty() {
+                continue;
+            }
+
+            self.save_progress().await?;
+            if !self.examiner.has_time() {
+                return Ok(Status::OutOfTime);
+            }
+        }
+        Ok(Status::Finished)
+    }
+
+    async fn search_backlog(&mut self, knowledge: &mut Knowledge, searches_known: bool) -> Result<Status> {
+        // Nobody may take the stack for clean if a secret has got a new value between two invocations.
+        let first_secrets = self.progress.secrets.get_or_insert_with(|| knowledge.secrets.versions.clone());
+        self.progress.has_other_secrets |= *first_secrets != knowledge.secrets.versions;
+        if knowledge.is_empty() {
+            return Ok(Status::Finished);
+        }
+
+        while let slice @ [_, ..] = self.division.slice(self.progress.searched) {
+            let end = self.progress.searched + slice.len();
+            let mut objects = Vec::new();
+            for (position, object) in (self.progress.searched..end).zip(slice) {
+                if (searches_known || !object.known) && !self.progress.informative.contains(&position) {
+                    objects.push(*object);
+                }
+            }
+            if objects.is_empty() {
+                self.progress.searched = end;
+                continue;
+            }
+
+            let bodies = self.examiner.documents.read(&objects).await?;
+            self.search(bodies, knowledge).await?;
+            self.progress.searched = end;
+            self.save_progress().await?;
+            if !self.examiner.has_time() {
+                return Ok(Status::OutOfTime);
+            }
+        }
+        Ok(Status::Finished)
+    }
+
+    /// Searches some objects, adds what they have to the result, and removes it.
+    async fn search(&mut self, bodies: Vec<Body>, knowledge: &mut Knowledge) -> Result<Findings> {
+        let Examiner { invocation, run, .. } = self.examiner;
+        let mut stacks: BTreeSet<RecordKey> = self.mentions.producers.clone();
+
+        knowledge.evidence = Evidence::new(&invocation.settings.account, &self.region);
+        match &self.unit.owner {
+            Owner::Stack(key) => drop(stacks.insert(key.clone())),
+            Owner::Run { .. } => knowledge.evidence.leaked.clone_from(self.leaked),
+        }
+        let Matches { findings, with_secrets } =
+            find_matches(invocation, &bodies, &stacks, &self.region, knowledge).await?;
+        drop(bodies);
+
+        let examined = &mut self.progress.examined;
+        examined.add(&findings, run.dry_run);
+
+        // An earlier try may have removed secrets, and then died.
+        let documents = invocation.runs.documents(run);
+        if self.examiner.has_removed_before(&self.part)
+            && let Some(earlier) = documents.own_part::<BeforeRemoval>(&self.part).await?
+        {
+            examined.add_earlier_try(earlier.examined.secrets);
+        }
+
+        if !run.dry_run && !findings.is_empty() {
+            let before = BeforeRemoval { execution: run.execution.clone(), examined: examined.clone() };
+            documents.write_part(&self.part, &before).await?;
+            remove(invocation, run, &with_secrets, knowledge, examined).await?;
+        }
+        Ok(findings)
+    }
+
+    async fn save_progress(&self) -> Result<()> {
+        let documents = self.examiner.invocation.runs.documents(self.examiner.run);
+
+        documents.write_part(&self.part, &self.progress).await.map(drop)
+    }
+}

@@ -1,0 +1,152 @@
+//! Divides a unit that does not fit into memory or into one invocation.
+//!
+//! What is deployed is examined together with the recent objects. The rest is the backlog: old versions and documents of old runs. It
+//! is examined in slices, with what is deployed as evidence, and an invocation can end after any slice.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use super::inventory::{StoredObject, Unit, objects_of_earlier_deploys};
+
+/// How much is examined together with what is deployed.
+const RECENT: Limit = Limit { objects: 2000, bytes: 16_000_000 };
+const SLICE: Limit = Limit { objects: 1000, bytes: 8_000_000 };
+
+struct Limit {
+    objects: usize,
+    bytes: u64,
+}
+
+impl Limit {
+    /// Returns how many of the first objects are within the limit.
+    fn fitting<'o>(&self, objects: impl Iterator<Item = &'o StoredObject>) -> usize {
+        let mut bytes = 0;
+        let fits = |object: &&StoredObject| {
+            bytes += object.size;
+            bytes <= self.bytes
+        };
+
+        objects.take(self.objects).take_while(fits).count()
+    }
+}
+
+/// The objects of a unit. Both lists have the order of the unit.
+pub struct Division<'u> {
+    pub recent: Vec<&'u StoredObject>,
+    pub backlog: Vec<&'u StoredObject>,
+}
+
+impl<'u> Division<'u> {
+    pub fn new(unit: &'u Unit) -> Self {
+        let current = unit.objects.iter().filter(|object| object.current);
+        let earlier =
+            objects_of_earlier_deploys(current.map(|object| (object.key.as_str(), object.modified)));
+        let is_deployed = |object: &StoredObject| {
+            object.current && object.version.is_some() && !earlier.contains(&object.key)
+        };
+
+        // What is new comes first, so that a daily search has it all among the recent objects. Of the rest, the objects in the state
+        // bucket come before the documents of runs, which are no evidence.
+        let mut others: Vec<(usize, &StoredObject)> =
+            unit.objects.iter().enumerate().filter(|(_, object)| !is_deployed(object)).collect();
+        others.sort_by_key(|(_, object)| {
+            (object.known, object.version.is_none(), !object.current, Reverse(object.modified))
+        });
+        let fitting = RECENT.fitting(others.iter().map(|(_, object)| *object));
+        let in_backlog: BTreeSet<usize> = others[fitting..].iter().map(|(position, _)| *position).collect();
+
+        let mut division = Self { recent: Vec::new(), backlog: Vec::new() };
+        for (position, object) in unit.objects.iter().enumerate() {
+            if in_backlog.contains(&position) {
+                division.backlog.push(object);
+            } else {
+                division.recent.push(object);
+            }
+        }
+        division
+    }
+
+    /// Returns the slice of the backlog that begins at a position. It is empty only at the end.
+    pub fn slice(&self, start: usize) -> &[&'u StoredObject] {
+        let rest = self.backlog.get(start..).unwrap_or_default();
+        let length = SLICE.fitting(rest.iter().copied()).max(1);
+
+        rest.get(..length).unwrap_or_default()
+    }
+
+    /// Returns how many bytes of objects the examination holds at most.
+    pub fn bytes_at_once(&self) -> u64 {
+        let bytes = |objects: &[&StoredObject]| objects.iter().map(|object| object.size).sum::<u64>();
+
+        bytes(&self.recent) + bytes(&self.backlog).min(SLICE.bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::name::RecordKey;
+    use crate::scrub::inventory::Owner;
+
+    /// Returns a stack whose record has versions of these sizes, the newest first.
+    fn unit(sizes: &[u64]) -> Unit {
+        let version = |(age, size): (i64, &u64)| StoredObject {
+            key: "cdkd/Web/eu-west-1/state.json".to_owned(),
+            version: Some(age.to_string()),
+            etag: String::new(),
+            size: *size,
+            modified: -age,
+            current: age == 0,
+            known: false,
+        };
+        Unit {
+            owner: Owner::Stack(RecordKey::parse("Web", "eu-west-1").unwrap()),
+            objects: (0..).zip(sizes).map(version).collect(),
+            secrets: Vec::new(),
+            rotated: false,
+        }
+    }
+
+    #[test]
+    fn an_ordinary_stack_has_no_backlog() {
+        assert!(Division::new(&unit(&[30_000; 400])).backlog.is_empty());
+    }
+
+    #[test]
+    fn what_is_new_is_recent_behind_any_number_of_known_versions() {
+        let mut unit = unit(&[1_000_000; 100]);
+        unit.objects.iter_mut().skip(3).for_each(|object| object.known = true);
+        let of_run = StoredObject {
+            key: "runs/n/Web/eu-west-1/plan.json".to_owned(),
+            version: None,
+            ..unit.objects[0].clone()
+        };
+        unit.objects.push(of_run);
+
+        let division = Division::new(&unit);
+        assert_eq!(division.backlog.len(), 84);
+        assert!(division.backlog.iter().all(|object| object.known));
+    }
+
+    proptest! {
+        #[test]
+        fn each_object_is_examined_once_within_the_limits(
+            sizes in prop::collection::vec(prop_oneof![500 => 0..20_000_u64, 1 => 0..20_000_000_u64], 1..4000),
+        ) {
+            let unit = unit(&sizes);
+            let division = Division::new(&unit);
+            prop_assert!(division.recent[0].current);
+            prop_assert!(division.bytes_at_once() <= sizes[0] + RECENT.bytes + SLICE.bytes);
+
+            let mut examined = division.recent.clone();
+            while let slice @ [_, more @ ..] = division.slice(examined.len() - division.recent.len()) {
+                let bytes: u64 = slice.iter().map(|object| object.size).sum();
+                prop_assert!(more.is_empty() || slice.len() <= SLICE.objects && bytes <= SLICE.bytes);
+                examined.extend(slice);
+            }
+            prop_assert!(examined.into_iter().eq(&unit.objects));
+        }
+    }
+}
