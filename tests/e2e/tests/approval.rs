@@ -10,7 +10,7 @@ use cdkd_e2e::{
     world_of_cloud_control,
 };
 use cdkd_fault_proxy::{FaultRule, When};
-use cdkd_test_support::{Json, Options};
+use cdkd_test_support::{Json, Options, Query};
 use serde_json::{Value, json};
 
 use crate::command::{folder, run, text};
@@ -211,6 +211,60 @@ fn a_terminal_makes_a_plan_only_if_there_is_something_to_ask() {
     assert!(!is_deployed && screen.contains("AWS will probably refuse it"), "{screen}");
     assert_eq!((world.held("Typed").as_str(), world.queues("Typed")), ("fourth", 0));
     assert!(!run(world.aws.api(), &["status"]).shows("Typed").contains("failed"));
+}
+
+#[test]
+fn a_role_that_only_a_value_of_the_run_switches_on_needs_an_approval() {
+    let world = world();
+    let app = |prefix: &str| {
+        let name = format!("/{prefix}/scheme");
+        let scheme = json!({ "Fn::Select": [0, { "Fn::Split": [":", { "Fn::GetAtt": ["Q", "Arn"] }] }] });
+        let written =
+            json!({ "Type": PARAMETER, "Properties": { "Type": "String", "Name": name, "Value": scheme } });
+        let trust = json!({ "Statement": [{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "Service": "lambda.amazonaws.com" } }] });
+        let role = json!({ "RoleName": prefix, "AssumeRolePolicyDocument": trust });
+        let reader = json!({
+            "Parameters": { "Scheme": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": name } },
+            "Conditions": { "IsOn": { "Fn::Equals": [{ "Ref": "Scheme" }, "arn"] } },
+            "Resources": { "P": setting(&json!("x")), "Role": { "Type": "AWS::IAM::Role", "Condition": "IsOn", "Properties": role } },
+        });
+        let writer = format!("{prefix}Writer");
+        let stacks = [
+            Stack::with(&writer, &json!({ "Q": { "Type": QUEUE }, "P": written })),
+            Stack::new(&format!("{prefix}Reader"), &reader).after(&[&writer]),
+        ];
+        folder(&world, prefix, &stacks.into())
+    };
+    let has_role = |name: &str| world.aws.api().query(Query::Iam, "GetRole", &[("RoleName", name)]).is_ok();
+
+    run(world.aws.api(), &["deploy", text(&app("LatePiped")), "--require-approval", "broadening"])
+        .refuses("widens permissions");
+    assert!(!has_role("LatePiped"));
+
+    let typed = app("LateTyped");
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&typed)], "n\n");
+    assert!(
+        !is_deployed && screen.contains("because it widens permissions") && !has_role("LateTyped"),
+        "{screen}"
+    );
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&typed)], "y\n");
+    assert!(is_deployed && has_role("LateTyped"), "{screen}");
+}
+
+#[test]
+fn a_terminal_asks_before_a_change_for_which_aws_may_need_a_new_database() {
+    let world = world();
+    let app = |days: u8| {
+        let properties =
+            json!({ "Engine": "postgres", "DBInstanceClass": "db.t3.micro", "BackupRetentionPeriod": days });
+        let resources = json!({ "P": setting(&json!(days.to_string())), "Db": { "Type": "AWS::RDS::DBInstance", "Properties": properties } });
+        folder(&world, &format!("days-{days}"), &Stack::with("Uncertain", &resources).into())
+    };
+    run(world.aws.api(), &["deploy", text(&app(1))]).shows("deployed");
+
+    let (is_deployed, screen) = on_terminal(&world, &["deploy", text(&app(2))], "n\n");
+    assert!(!is_deployed && screen.contains("it may delete the data in"), "{screen}");
+    assert_eq!(world.held("Uncertain"), "1");
 }
 
 #[test]

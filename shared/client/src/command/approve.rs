@@ -71,7 +71,10 @@ impl Approver {
         if self.asks(terminal) {
             input.stop_to_ask = true;
             input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
-            input.start.options.on_data_loss = OnDataLoss::Refuse;
+            // A run in line may go to an installation that does not know `stopToAsk`.
+            if request.waits_in_line() {
+                input.start.options.on_data_loss = OnDataLoss::Refuse;
+            }
         }
         input
     }
@@ -151,6 +154,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         // Values that earlier stacks have produced may need a new plan. Without a line, there is no place to lose by that.
         Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
+            terminal.note(&error.message);
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
         }
         _ => Ok(ended),
@@ -280,12 +284,12 @@ impl Tries {
     }
 }
 
-/// Adds to the error that ends a deploy which stacks its earlier, approved plans have changed.
+/// Adds to the error that ends a deploy which stacks its earlier runs have changed.
 fn after(changed: &[String], error: &Error) -> Error {
     let done = match changed {
         [] if error.is(Code::NotConfirmed) => ", and nothing was changed".to_owned(),
         [] => String::new(),
-        _ => format!("; the plan that was approved before has already changed {}", changed.join(", ")),
+        _ => format!("; this command has already changed {}", changed.join(", ")),
     };
     Cause { message: format!("{}{done}", error.message), ..Cause::clone(error) }.into()
 }

@@ -125,7 +125,6 @@ fn move_to_terminal(step: &mut Step) {
         deploy.stops_to_ask = true;
         deploy.is_planned = true;
         deploy.options.require_approval = Approval::Broadening;
-        deploy.options.on_data_loss = OnDataLoss::Refuse;
     }
 }
 

@@ -123,16 +123,16 @@ impl ReviewedPermissions {
     /// Returns the permissions of a plan which has passed the guards, if wider ones need an approval.
     pub(super) fn of(guards: &Guards, stack: &StackPlan) -> Option<Self> {
         let plan = stack.plan();
-        if guards.approval != Approval::Broadening || plan.lookups == LookupResults::default() {
+        if guards.approval != Approval::Broadening {
             return None;
         }
         let widened = widened(plan, stack.record()).map(|(_, digest)| digest).collect();
         Some(Self { lookups: plan.lookups.clone(), widened })
     }
 
-    /// Refuses a plan that widens other permissions because a parameter has changed.
+    /// Refuses a plan that widens other permissions because a parameter has changed, or has got its value only during the run.
     pub fn check(&self, plan: &Plan, record: &Record) -> Result<()> {
-        if !plan.lookups.have_changed_since(&self.lookups) {
+        if plan.lookups == self.lookups {
             return Ok(());
         }
         let new = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));

@@ -77,6 +77,7 @@ impl Guards {
     /// Whether a stack may do nothing but what the plan of the run shows.
     pub(super) fn binds_every_step(&self, key: &RecordKey) -> bool {
         self.approved.is_some()
+            || self.stops_to_ask
             || self.approval == Approval::AnyChange
             || self.needs_saved_plan(key)
             || self.rules.reviewer(std::slice::from_ref(key)).is_some()
