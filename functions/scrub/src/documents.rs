@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 /// How many objects of one stack are read at the same time.
 const OBJECTS: usize = 16;
 /// How many bytes are kept of producers that a consumer has read before their own turn.
-const BYTES_AHEAD: u64 = 16_000_000;
+const BYTES_AHEAD: u64 = 8_000_000;
 
 /// An object with its content.
 pub(crate) type Body = (StoredObject, Vec<u8>);

@@ -12,7 +12,7 @@ use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::inventory::{Owner, Unit};
 use cdkd_core::scrub::report::Examined;
 use cdkd_core::scrub::steps::{Batch, BatchResult, BeforeRemoval};
-use cdkd_core::{Code, Result};
+use cdkd_core::{Code, Error, Result};
 use tokio::sync::Semaphore;
 
 use crate::documents::Documents;
@@ -21,7 +21,7 @@ use crate::unit::{Status, UnitSearch};
 /// How many stacks are examined at the same time. Each mostly waits for S3.
 const STACKS: usize = 256;
 /// How many kilobytes of objects are examined at the same time.
-const KILOBYTES: u32 = 32_000;
+const KILOBYTES: u32 = 25_000;
 /// How long before its time limit an invocation begins no further unit or slice.
 const MARGIN: Duration = Duration::from_secs(20);
 
@@ -30,15 +30,15 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     let part = batch.batch.to_string();
     let units = documents.read_part::<Batch>(&part, &batch.digest).await?.units;
 
-    // An invocation that ran out of time has examined the first units.
+    // An invocation that ran out of time has examined some of the units.
     let earlier = documents.own_part::<BatchResult>(&part).await?;
-    let mut examined = earlier.map(|earlier| earlier.examined).unwrap_or_default();
+    let mut result = earlier.unwrap_or_else(|| BatchResult::new(batch.run.execution.clone()));
 
-    let search = Examiner::new(invocation, &batch, &units, examined.len()).await?;
-    let outcome = search.examine_rest(&units, &mut examined).await;
+    let search = Examiner::new(invocation, &batch, &units, result.examined.len()).await?;
+    let outcome = search.examine_rest(&units, &mut result).await;
+    documents.write_part(&part, &result).await?;
 
-    let status = if examined.len() == units.len() { "done" } else { "more" };
-    documents.write_part(&part, &BatchResult { execution: batch.run.execution.clone(), examined }).await?;
+    let status = if result.examined.len() == units.len() { "done" } else { "more" };
     outcome.map(|()| BatchResponse { status, batch })
 }
 
@@ -92,24 +92,30 @@ impl<'e> Examiner<'e> {
         position == self.first || self.has_time()
     }
 
-    /// Adds the results of further units in their order, until one is not finished.
-    async fn examine_rest(&self, units: &[Unit], examined: &mut Vec<Examined>) -> Result<()> {
+    /// Adds the results of as many further units as the time allows.
+    async fn examine_rest(&self, units: &[Unit], result: &mut BatchResult) -> Result<()> {
         // The documents of a run repeat what has leaked into its stacks, so the stacks come first.
         let stacks = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
 
         for end in [stacks, units.len()] {
-            let leaked =
-                examined.iter().flat_map(|one| &one.secrets).map(|found| found.reference.clone()).collect();
-            let rest = units.iter().enumerate().take(end).skip(examined.len());
-            let due = rest.take_while(|(position, _)| self.may_begin(*position));
+            let found = result.examined.iter().flat_map(|one| &one.secrets);
+            let leaked = found.map(|secret| secret.reference.clone()).collect();
+            let positions: Vec<usize> = (0..end).filter(|position| !result.has(*position)).collect();
 
-            let searches = due.map(|(position, unit)| self.examine_unit(position, unit, &leaked));
-            for result in concurrently(STACKS, searches).await {
-                let Some(one) = result? else { break };
-                examined.push(one);
+            let due = positions.iter().take_while(|position| self.may_begin(**position));
+            let searches = due.map(|&position| self.examine_unit(position, &units[position], &leaked));
+            let outcomes = concurrently(STACKS, searches).await;
+
+            let mut errors = Vec::new();
+            for (position, outcome) in positions.into_iter().zip(outcomes) {
+                match outcome {
+                    Ok(Some(examined)) => result.add(position, examined),
+                    Ok(None) => {}
+                    Err(error) => errors.push(error),
+                }
             }
-            if examined.len() < end {
-                break;
+            if result.examined.len() < end {
+                return Error::first(errors);
             }
         }
         Ok(())

@@ -214,7 +214,7 @@ impl<'s> UnitSearch<'s> {
         if self.examiner.has_removed_before(&self.part)
             && let Some(earlier) = documents.own_part::<BeforeRemoval>(&self.part).await?
         {
-            examined.add_earlier_try(earlier.examined.secrets);
+            examined.add_earlier_try(earlier.examined);
         }
 
         if !run.dry_run && !findings.is_empty() {

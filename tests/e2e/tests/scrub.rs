@@ -454,3 +454,27 @@ fn a_search_gets_further_in_each_invocation_however_many_versions_a_stack_has() 
     assert_eq!(world.find("Another-Text-42"), [""; 0]);
     assert_eq!(versions(), 2);
 }
+
+#[test]
+fn a_secret_that_has_to_stay_is_reported_so_after_a_death_during_the_removal() {
+    let world = world_with_time_limit(8);
+    make_lone_secret(&world);
+    plant(&world, "Named");
+    let mut record = world.record("Named");
+    record["resources"]["P"]["properties"]["Name"] = json!("/plain-of-lone-1");
+    put(&world, &state("Named"), &record);
+
+    // The function dies when it has rewritten the record and deleted the version that was listed.
+    let result = FaultRule::on("s3", "PutObject").resource("*/scrub/examined-0.json").function("cdkd-scrub");
+    let kill = world.rule(result.times(1).kill_before());
+    let run = scrub(&world, &json!({ "stacks": ["Named"] }));
+
+    assert_eq!((run.word().as_str(), kill.fired()), ("left", 1));
+    for version in world.aws.api().list_versions(world.aws.state_bucket(), &state("Named")).unwrap() {
+        world
+            .aws
+            .api()
+            .delete_object_version(world.aws.state_bucket(), &version.key, &version.version)
+            .unwrap();
+    }
+}

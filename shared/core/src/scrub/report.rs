@@ -137,9 +137,10 @@ impl Examined {
     }
 
     /// Adds what an earlier try has found and begun to remove, partly in the same objects.
-    pub fn add_earlier_try(&mut self, earlier: Vec<FoundSecret>) {
-        self.merge(earlier, usize::max);
-        self.outcome = self.outcome.max(Outcome::Cleaned);
+    pub fn add_earlier_try(&mut self, earlier: Self) {
+        self.merge(earlier.secrets, usize::max);
+        // What had to stay is now in a version that this search has not listed.
+        self.outcome = self.outcome.max(earlier.outcome);
     }
 
     /// `count` says in how many versions a secret stood at a place that both know.

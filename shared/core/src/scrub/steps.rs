@@ -1,5 +1,7 @@
 //! The documents that the steps of a search for secrets hand to each other, below `runs/{name}/scrub/`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::clean::SecretVersions;
@@ -40,6 +42,28 @@ pub struct BatchResult {
     pub execution: String,
     /// One element for each unit that was examined so far, in the order of the batch.
     pub examined: Vec<Examined>,
+    /// The results of later units by their positions. They were finished beside one that needs another invocation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ahead: BTreeMap<usize, Examined>,
+}
+
+impl BatchResult {
+    pub const fn new(execution: String) -> Self {
+        Self { execution, examined: Vec::new(), ahead: BTreeMap::new() }
+    }
+
+    pub fn has(&self, position: usize) -> bool {
+        position < self.examined.len() || self.ahead.contains_key(&position)
+    }
+
+    /// Adds the result of the unit at a position.
+    pub fn add(&mut self, position: usize, examined: Examined) {
+        self.ahead.insert(position, examined);
+
+        while let Some(next) = self.ahead.remove(&self.examined.len()) {
+            self.examined.push(next);
+        }
+    }
 }
 
 /// What was found in one unit. It is written before anything is removed, so that the report has it even if the function
@@ -92,3 +116,22 @@ document!(BatchResult, "scrub/examined", execution);
 document!(BeforeRemoval, "scrub/found", execution);
 
 document!(BacklogProgress, "scrub/backlog", execution);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scrub::inventory::Owner;
+
+    #[test]
+    fn a_result_behind_an_unfinished_unit_waits_for_that() {
+        let examined = |run: &str| Examined::new(Owner::Run { run: run.to_owned(), stacks: Vec::new() });
+        let mut result = BatchResult::new(String::new());
+
+        result.add(1, examined("second"));
+        let mut result: BatchResult = serde_json::from_str(&serde_json::to_string(&result).unwrap()).unwrap();
+        assert!(!result.has(0) && result.has(1) && result.examined.is_empty());
+
+        result.add(0, examined("first"));
+        assert_eq!(result.examined, [examined("first"), examined("second")]);
+    }
+}
