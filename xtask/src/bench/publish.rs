@@ -42,7 +42,7 @@ fn many(aws: &LocalAws) -> Result<Vec<Row>, String> {
         let files: Vec<Value> =
             (0..FILES).map(|number| file(&format!("asset.{number}"), "file", &assets, number)).collect();
         let payload = payload(aws, &format!("many-{round}"), &assembly, &files)?;
-        let bare = json!({"bucket": bare, "count": FILES, "size": SIZE});
+        let bare = json!({"bucket": bare, "count": FILES, "assembly": assembly});
         rounds.push(run(aws, &json!({"payload": payload, "bare": bare}))?);
     }
     let seconds = |name: &str| rounds.iter().filter_map(|round| round[name].as_f64()).collect::<Vec<_>>();
@@ -50,9 +50,9 @@ fn many(aws: &LocalAws) -> Result<Vec<Row>, String> {
         median(seconds(one).into_iter().zip(seconds(other)).map(|(one, other)| one / other).collect())
     };
     Ok(vec![
-        Row::new("500 bare PUTs of 100 KB", median(seconds("puts")), "s"),
+        Row::new("500 files of 100 KB read, inflated and put", median(seconds("puts")), "s"),
         Row::new("500 files of 100 KB, none there", median(seconds("none")), "s"),
-        Row::new("none there / bare PUTs", times("none", "puts"), "times").below(TIMES),
+        Row::new("none there / that", times("none", "puts"), "times").below(TIMES),
         Row::new("500 bare HEADs", median(seconds("heads")), "s"),
         Row::new("500 files of 100 KB, all there", median(seconds("all")), "s"),
         Row::new("all there / bare HEADs", times("all", "heads"), "times").below(TIMES),

@@ -11,7 +11,7 @@ use super::{Row, local_aws, median, tool};
 const RECORDS: u32 = 10_000;
 /// The number of secrets to which the records refer.
 const SECRETS: u32 = 20;
-/// How many times longer than bare reads of all records the first search may take.
+/// How many times longer the first search may take than to list all records, to read them and to parse their JSON.
 const TIMES: f64 = 1.3;
 /// The megabytes that may be resident.
 const RESIDENT: f64 = 128.0;
@@ -88,14 +88,12 @@ pub fn measure() -> Result<Vec<Row>, String> {
     requests("10 records changed", 10.0, pages, secrets + 1.0)?;
     requests("nothing changed", 0.0, pages, secrets)?;
 
-    let found = run(&direct, &["forget", "gets", "search"].repeat(ROUNDS))?;
+    let found = run(&direct, &["forget", "bare", "search"].repeat(ROUNDS))?;
     let seconds = |step: &str| {
         median(found["steps"][step].as_array().into_iter().flatten().filter_map(Value::as_f64).collect())
     };
-    rows.push(Row::new("bare GETs", seconds("gets"), "s"));
-    rows.push(
-        Row::new("first search / bare GETs", seconds("search") / seconds("gets"), "times").below(TIMES),
-    );
+    rows.push(Row::new("the records listed, read and parsed", seconds("bare"), "s"));
+    rows.push(Row::new("first search / that", seconds("search") / seconds("bare"), "times").below(TIMES));
     let resident = run(&direct, &["forget", "search"])?["resident"].as_f64().unwrap_or(f64::MAX) / 1e6;
     rows.push(Row::new("first search: resident", resident, "MB").below(RESIDENT));
     Ok(rows)

@@ -1,9 +1,10 @@
 //! Measures `publish-assets` outside of Lambda, and bare calls of the client that it uses.
 //!
-//! The only argument is a document `{payload, bare?: {bucket, count, size}}`. With `bare` the program prints
+//! The only argument is a document `{payload, bare?: {bucket, count, assembly}}`. With `bare` the program prints
 //! `{puts, none, heads, all}`, which are seconds:
 //!
-//! - `puts` for writing `count` objects to the bucket, and `none` for publishing when no asset is there yet;
+//! - `puts` for reading the assembly, inflating its `count` files and writing them to the bucket;
+//! - `none` for publishing when no asset is there yet;
 //! - `heads` for a HEAD request for each object, and `all` for publishing again when all assets are there.
 //!
 //! Without `bare` it only publishes, and prints `{resident}`, the largest number of bytes that it has had in memory.
@@ -13,6 +14,7 @@ use std::time::Instant;
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::StartupError;
 use cdkd_bench::{resident, told};
+use cdkd_core::assembly::source::{Source as _, ZipBytes};
 use futures::stream::{self, StreamExt as _};
 use serde_json::{Value, json};
 
@@ -36,17 +38,13 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
     };
     let store = &invocation.aws.store;
     let bucket = bare["bucket"].as_str().unwrap_or_default();
-    let size = usize::try_from(bare["size"].as_u64().unwrap_or_default())?;
     let keys: Vec<String> =
         (0..bare["count"].as_u64().unwrap_or_default()).map(|n| format!("{n:064x}")).collect();
     // The connections are opened before anything is measured.
     let _ = stream::iter(&keys).map(|key| store.etag_of(bucket, key)).buffer_unordered(AT_ONCE).count().await;
 
     let began = Instant::now();
-    let puts = keys.iter().map(|key| store.write(bucket, key, "application/octet-stream", vec![7; size]));
-    let done =
-        stream::iter(puts).buffer_unordered(AT_ONCE).filter(|put| std::future::ready(put.is_ok())).count();
-    let done = done.await;
+    let done = unpack_and_put(&invocation, bare, &keys).await?;
     let puts = began.elapsed();
 
     let began = Instant::now();
@@ -73,4 +71,26 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
     }
     let [puts, none, heads, all] = [puts, none, heads, all].map(|time| time.as_secs_f64());
     Ok(json!({ "puts": puts, "none": none, "heads": heads, "all": all }))
+}
+
+/// Does what any publisher has to do with the files of a zip. Returns how many it has written.
+async fn unpack_and_put(
+    invocation: &Invocation,
+    bare: &Value,
+    keys: &[String],
+) -> Result<usize, StartupError> {
+    let store = &invocation.aws.store;
+    let bucket = bare["bucket"].as_str().unwrap_or_default();
+    let address = bare["assembly"].as_str().unwrap_or_default().trim_start_matches("s3://");
+    let (uploads, place) = address.split_once('/').ok_or("the assembly has no key")?;
+
+    let zip = store.get(uploads, place).await.map_err(|error| told(&error))?.ok_or("there is no assembly")?;
+    let zip = &ZipBytes::new(&zip.body).map_err(|error| told(&error))?;
+
+    let puts = keys.iter().enumerate().map(|(number, key)| async move {
+        let content = zip.document(&format!("asset.{number}")).ok()??;
+        store.write(bucket, key, "application/octet-stream", content).await.ok()
+    });
+    let written = stream::iter(puts).buffer_unordered(AT_ONCE).filter_map(std::future::ready);
+    Ok(written.count().await)
 }

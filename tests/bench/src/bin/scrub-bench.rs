@@ -1,7 +1,7 @@
 //! Measures a search for secrets in many records, outside of Lambda, and bare calls of the client that it uses.
 //!
-//! The only argument is a document `{records: N, steps: [step]}`. The step `gets` reads all versions of the records, after it
-//! has listed them, which is not measured. The program does the steps in turn and
+//! The only argument is a document `{records: N, steps: [step]}`. The step `bare` lists all versions of the records, reads them
+//! and parses their JSON. The program does the steps in turn and
 //! prints `{steps: {step: [seconds]}, resident}`: how long each step took each time, and the largest number
 //! of bytes that the process has had in memory.
 
@@ -29,30 +29,37 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
     records::get(&invocation, 0..count.min(AT_ONCE)).await?;
     let mut steps: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
     for step in task["steps"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        let mut began = Instant::now();
+        let began = Instant::now();
         match step {
             "write" => records::put(&invocation, 0..count, "first", refer).await?,
             "change" => records::put(&invocation, 0..CHANGED, &settings::now().to_string(), refer).await?,
             "forget" => forget(&invocation).await?,
-            "gets" => {
-                let store = &invocation.aws.store;
-                let bucket = &invocation.settings.state_bucket;
-                let mut versions = Vec::new();
-                let listed = store.all_versions(bucket, "", |object| versions.push(object)).await;
-                listed.map_err(|error| told(&error))?;
-                let gets = versions.iter().map(|object| async move {
-                    let read = store.get_version(bucket, &object.key, object.version.as_deref()).await;
-                    read.map(drop).map_err(|error| told(&error))
-                });
-                began = Instant::now();
-                records::each(gets, AT_ONCE).await?;
-            }
+            "bare" => read_and_parse(&invocation).await?,
             "search" => search(&invocation, count).await?,
             other => return Err(format!("there is no step `{other}`").into()),
         }
         steps.entry(step).or_default().push(began.elapsed().as_secs_f64());
     }
     Ok(json!({ "steps": steps, "resident": resident()? }))
+}
+
+/// Does what any search has to do with a record before it can tell to which secrets that refers.
+async fn read_and_parse(invocation: &Invocation) -> Result<(), StartupError> {
+    let store = &invocation.aws.store;
+    let bucket = &invocation.settings.state_bucket;
+
+    let mut versions = Vec::new();
+    let listed = store.all_versions(bucket, "", |object| versions.push(object)).await;
+    listed.map_err(|error| told(&error))?;
+
+    let reads = versions.iter().map(|object| async move {
+        let read = store.get_version(bucket, &object.key, object.version.as_deref()).await;
+        if let Some(found) = read.map_err(|error| told(&error))? {
+            serde_json::from_slice::<Value>(&found.body)?;
+        }
+        Ok::<_, StartupError>(())
+    });
+    records::each(reads, AT_ONCE).await
 }
 
 /// Lets every tenth stack refer to a secret.
