@@ -14,6 +14,8 @@ const SMALL: u32 = 100;
 const LARGE: u32 = 1000;
 /// How many times as much the large run may need.
 const TIMES: f64 = 11.0;
+/// How many times as long its functions may take for each request.
+const TIMES_OF_REQUEST: f64 = 1.1;
 /// The seconds after which a run with one more stack has to be refused.
 const REFUSED: f64 = 5.0;
 const STEPS: [&str; 4] = ["plan", "deploy", "a failure in one", "destroy"];
@@ -27,11 +29,18 @@ pub fn measure() -> Result<Vec<Row>, String> {
         for (what, small, large) in [
             ("requests", small.requests, large.requests),
             ("transitions", small.transitions, large.transitions),
-            ("seconds of functions", small.seconds, large.seconds),
         ] {
             rows.push(Row::new(format!("{LARGE} stacks, {step}: {what}"), large, ""));
             rows.push(Row::new(format!("  compared with {SMALL}"), large / small, "times").below(TIMES));
         }
+
+        // The functions mostly wait for the responses to their requests.
+        let times = (large.seconds / large.requests) / (small.seconds / small.requests);
+        rows.push(Row::new(format!("{LARGE} stacks, {step}: seconds of functions"), large.seconds, ""));
+        rows.push(
+            Row::new(format!("  for each request, compared with {SMALL}"), times, "times")
+                .below(TIMES_OF_REQUEST),
+        );
     }
     Ok(rows)
 }

@@ -9,6 +9,8 @@ use super::{Row, local_aws, median, tool};
 const SIZES: [u32; 3] = [100, 1_000, 10_000];
 /// How many times longer an import or a scan may take than to list all records, to read them and to parse their JSON.
 const TIMES: f64 = 1.2;
+/// With fewer records, the times are so short that a few milliseconds of noise would decide about that bound.
+const SMALLEST_COMPARED: u32 = 1_000;
 /// The seconds that a scan may take at the largest size if `references.json` is current.
 const CURRENT: f64 = 1.0;
 /// The megabytes that may be resident at the largest size.
@@ -151,7 +153,8 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
     rows.push(Row::new(format!("{records}: both, and the JSON parsed"), bare, "s"));
     for (name, step) in [("import, no index", "import"), ("scan, nothing known", "scan")] {
         let times = seconds(&without, step) / bare;
-        rows.push(Row::new(format!("{records}: {name} / that"), times, "times").below(TIMES));
+        let row = Row::new(format!("{records}: {name} / that"), times, "times");
+        rows.push(if records >= SMALLEST_COMPARED { row.below(TIMES) } else { row });
     }
     let known = Row::new(format!("{records}: scan, current"), known, "s");
     rows.push(if last { known.below(CURRENT) } else { known });

@@ -1,7 +1,7 @@
 //! Measures the rewrite and the audit of large templates.
 //!
-//! With the argument `speed` it prints `{none, some, all, one, five, functions}` in gigabytes per second. The
-//! template has 10 MB and 20,000 strings:
+//! With the argument `speed` it prints `{parse, none, some, all, one, five, functions}` in gigabytes per second. `parse` only
+//! parses the JSON. The template has 10 MB and 20,000 strings:
 //!
 //! - for `none`, `some` and `all`, none, one in a hundred, or all of them name the bucket;
 //! - for `one` and `five`, one in a hundred does, and there are one or five qualifiers;
@@ -56,6 +56,7 @@ fn speed() -> Result<Value> {
     pairs.sort_by(|a, b| (a.1 / a.0).total_cmp(&(b.1 / b.0)));
     let (with_one, with_five) = pairs[pairs.len() / 2];
     Ok(json!({
+        "parse": speed_of_parsing(&template(STRINGS, None, false))?,
         "none": measure(&one, None),
         "some": measure(&one, Some(100)),
         "all": measure(&one, Some(1)),
@@ -83,6 +84,22 @@ fn median(table: &AssetRedirections, template: &Value) -> f64 {
         .collect();
     speeds.sort_by(f64::total_cmp);
     speeds[ROUNDS / 2]
+}
+
+/// Returns the gigabytes per second in which the JSON of a template is parsed.
+#[expect(clippy::cast_precision_loss, reason = "sizes are far below 2^52")]
+fn speed_of_parsing(template: &Value) -> Result<f64> {
+    let text = serde_json::to_vec(template)?;
+
+    let mut speeds = Vec::new();
+    for _ in 0..ROUNDS {
+        let start = Instant::now();
+        let parsed: Value = serde_json::from_slice(&text)?;
+        speeds.push((STRINGS * LENGTH) as f64 / start.elapsed().as_secs_f64() / 1e9);
+        drop(parsed);
+    }
+    speeds.sort_by(f64::total_cmp);
+    Ok(speeds[ROUNDS / 2])
 }
 
 fn audit(table: &AssetRedirections, template: &Value) -> usize {
