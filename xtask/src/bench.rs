@@ -1,5 +1,6 @@
 //! `cargo xtask bench` makes measurements and compares them with their bounds.
 
+mod aged;
 mod app;
 mod build;
 mod change;
@@ -48,8 +49,13 @@ pub struct Arguments {
 enum Bench {
     /// The release functions: size, time and memory until they ask for their first event, memory after a deploy
     Start,
+    /// An installation after 10,000 deploys, compared with one after 50: requests and memory
+    Aged,
     /// Assets: rewrite and audit of references; publishing, compared with bare calls; clean-up; memory
-    Assets,
+    Assets {
+        /// What to measure; by default everything
+        parts: Vec<Assets>,
+    },
     /// The demo, the package, a change and the tests, each in a fresh clone of the last commit
     Build(build::Arguments),
     /// Deploys with release builds, most on an emulator that takes as long as AWS
@@ -63,7 +69,11 @@ enum Bench {
     /// A search for changes in 10,000 stacks: time, requests, reads a second
     Drift,
     /// Plans of a large template: time and memory
-    Template,
+    Template {
+        /// The revision beside which the plans are timed
+        #[arg(long, value_name = "REVISION")]
+        against: Option<String>,
+    },
     /// References among up to 10,000 stacks: requests, time compared with bare calls, memory
     References,
     /// A search for secrets in 10,000 records: requests, time compared with bare reads, memory
@@ -73,6 +83,29 @@ enum Bench {
         /// What to measure; by default everything
         parts: Vec<Runs>,
     },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Assets {
+    /// The rewrite and the audit of a template
+    Rewrite,
+    /// Publishing files and folders
+    Files,
+    /// Publishing container images
+    Images,
+    /// The garbage collection
+    Garbage,
+}
+
+fn assets(parts: &[Assets]) -> Result<Vec<Row>, String> {
+    let parts = if parts.is_empty() { Assets::value_variants() } else { parts };
+    let measure = |part: &Assets| match part {
+        Assets::Rewrite => rewrite::measure(),
+        Assets::Files => publish::measure(),
+        Assets::Images => images::measure(),
+        Assets::Garbage => garbage::measure(),
+    };
+    Ok(parts.iter().map(measure).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -99,8 +132,10 @@ enum Deploys {
     Change,
     /// Eight kinds of change in stacks of the real `aws-cdk-lib`, beside hotswaps; needs Node.js
     Everyday,
-    /// From the save until it is live, with the synthesis, beside `cdk watch`
+    /// From the command or the save until it is live, with the synthesis, beside CDK; also on a terminal
     Watch,
+    /// The same for an app that `ts-node` runs, without CDK beside it
+    TsNode,
     /// From the failure of a deploy until the old code is live
     Undo,
     /// The requests of an ordinary deploy
@@ -129,7 +164,8 @@ fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String>
     let measure = |part: &Deploys| match part {
         Deploys::Change => change::measure(),
         Deploys::Everyday => everyday::measure(),
-        Deploys::Watch => watch::measure(),
+        Deploys::Watch => watch::with_tsx(),
+        Deploys::TsNode => watch::with_ts_node(),
         Deploys::Undo => undo::measure(),
         Deploys::Requests => requests::measure(against),
         Deploys::Graph => graph::branching(),
@@ -147,19 +183,16 @@ fn deploys(parts: &[Deploys], against: Option<&str>) -> Result<Vec<Row>, String>
 /// Measures and prints the rows. Returns an error if a bound does not hold.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
     let rows = match &arguments.bench {
+        Bench::Aged => aged::measure()?,
         Bench::Build(arguments) => build::measure(arguments)?,
-        Bench::Assets => [rewrite::measure, publish::measure, images::measure, garbage::measure]
-            .into_iter()
-            .map(|measure| measure())
-            .collect::<Result<Vec<_>, _>>()?
-            .concat(),
+        Bench::Assets { parts } => assets(parts)?,
         Bench::Deploy { parts, against } => deploys(parts, against.as_deref())?,
         Bench::Drift => drift::measure()?,
         Bench::Start => start::measure()?,
         Bench::References => references::measure()?,
         Bench::Scrub => scrub::measure()?,
         Bench::Stacks { parts } => runs(parts)?,
-        Bench::Template => template::measure()?,
+        Bench::Template { against } => template::measure(against.as_deref())?,
     };
     if arguments.json {
         println!("{:#}", Value::from(rows.iter().map(Row::to_json).collect::<Vec<_>>()));
@@ -195,14 +228,8 @@ struct Row {
     name: String,
     value: f64,
     unit: &'static str,
-    bound: Option<Bound>,
-}
-
-/// What a value has to stay below, or above.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Bound {
-    Below(f64),
-    Above(f64),
+    /// What the value has to stay below.
+    bound: Option<f64>,
 }
 
 impl Row {
@@ -211,29 +238,17 @@ impl Row {
     }
 
     fn below(mut self, bound: f64) -> Self {
-        self.bound = Some(Bound::Below(bound));
-        self
-    }
-
-    fn above(mut self, bound: f64) -> Self {
-        self.bound = Some(Bound::Above(bound));
+        self.bound = Some(bound);
         self
     }
 
     fn holds(&self) -> bool {
-        match self.bound {
-            None => true,
-            Some(Bound::Below(bound)) => self.value < bound,
-            Some(Bound::Above(bound)) => self.value > bound,
-        }
+        self.bound.is_none_or(|bound| self.value < bound)
     }
 
     fn to_json(&self) -> Value {
         let value = rounded(self.value);
-        let bound = self.bound.map(|bound| match bound {
-            Bound::Below(bound) => json!({ "below": bound }),
-            Bound::Above(bound) => json!({ "above": bound }),
-        });
+        let bound = self.bound.map(|bound| json!({ "below": bound }));
         json!({"row": self.name, "value": value, "unit": self.unit, "bound": bound, "holds": self.holds()})
     }
 }
@@ -278,16 +293,8 @@ fn median(mut values: Vec<f64>) -> f64 {
 fn table(rows: &[Row]) -> String {
     let mut text = String::new();
     for row in rows {
-        let bound = match row.bound {
-            Some(bound) => {
-                let not = if row.holds() { "" } else { "NOT " };
-                match bound {
-                    Bound::Below(bound) => format!("  {not}< {}", rounded(bound)),
-                    Bound::Above(bound) => format!("  {not}> {}", rounded(bound)),
-                }
-            }
-            None => String::new(),
-        };
+        let not = if row.holds() { "" } else { "NOT " };
+        let bound = row.bound.map(|bound| format!("  {not}< {}", rounded(bound))).unwrap_or_default();
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{:56}{:>9.2} {}{bound}", row.name, row.value, row.unit);
     }
@@ -304,16 +311,13 @@ mod tests {
             Row::new("a", 1.0, "ms"),
             Row::new("b", 14.987, "ms").below(15.0),
             Row::new("c", 15.0, "ms").below(15.0),
-            Row::new("d", 3.1, "GB/s").above(3.0),
-            Row::new("e", 3.0, "GB/s").above(3.0),
         ];
-        assert_eq!(rows.each_ref().map(Row::holds), [true, true, false, true, false]);
+        assert_eq!(rows.each_ref().map(Row::holds), [true, true, false]);
         assert_eq!(
             rows[1].to_json(),
             json!({"row": "b", "value": 14.99, "unit": "ms", "bound": {"below": 15.0}, "holds": true})
         );
         let table = table(&rows);
         assert!(table.lines().nth(2).is_some_and(|line| line.ends_with("NOT < 15")), "{table}");
-        assert!(table.lines().nth(4).is_some_and(|line| line.ends_with("NOT > 3")), "{table}");
     }
 }

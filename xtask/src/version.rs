@@ -21,26 +21,31 @@ impl Version {
         Ok(Self { program: local_program("cdkdctl")?, package: Package::local()?.folder()? })
     }
 
-    /// Builds a revision in a clone, which stays for the next time.
+    /// Builds a revision for the emulator.
     pub fn build(revision: &str) -> Result<Self> {
-        let commit = resolve_commit(revision)?;
-        let clone = workspace::target().join("earlier-version");
-        let git =
-            |arguments: &[&str]| workspace::run(Command::new("git").arg("-C").arg(&clone).args(arguments));
-
-        fs::create_dir_all(&clone).map_err(|error| format!("{}: {error}", clone.display()))?;
-        git(&["init", "--quiet"])?;
-        git(&["fetch", "--quiet", &workspace::root().to_string_lossy(), &commit])?;
-        git(&["checkout", "--quiet", "--force", &commit])?;
-
-        // Its programs must not replace those of this checkout.
-        let mut cargo = workspace::cargo();
-        cargo.current_dir(&clone).env_remove("CARGO_TARGET_DIR").env_remove(cdkd_build::BUILT_PROGRAMS);
         // The alias `xtask` would be joined with that of this checkout, which is a parent folder.
-        workspace::run(cargo.args(["run", "--bin=cdkd-build", "--", "package", "--local"]))?;
+        let clone = cargo_in_clone(revision, &["run", "--bin=cdkd-build", "--", "package", "--local"])?;
 
         Ok(Self { program: clone.join("target/debug/cdkdctl"), package: clone.join("target/package") })
     }
+}
+
+/// Runs cargo for a revision in a clone, which stays for the next time. Returns the folder of that clone.
+pub fn cargo_in_clone(revision: &str, arguments: &[&str]) -> Result<PathBuf> {
+    let commit = resolve_commit(revision)?;
+    let clone = workspace::target().join("earlier-version");
+    let git = |arguments: &[&str]| workspace::run(Command::new("git").arg("-C").arg(&clone).args(arguments));
+
+    fs::create_dir_all(&clone).map_err(|error| format!("{}: {error}", clone.display()))?;
+    git(&["init", "--quiet"])?;
+    git(&["fetch", "--quiet", &workspace::root().to_string_lossy(), &commit])?;
+    git(&["checkout", "--quiet", "--force", &commit])?;
+
+    // Its programs must not replace those of this checkout.
+    let mut cargo = workspace::cargo();
+    cargo.current_dir(&clone).env_remove("CARGO_TARGET_DIR").env_remove(cdkd_build::BUILT_PROGRAMS);
+    workspace::run(cargo.args(arguments))?;
+    Ok(clone)
 }
 
 fn resolve_commit(revision: &str) -> Result<String> {

@@ -96,7 +96,8 @@ fn sample_record(template: &[u8]) -> Result<Record> {
 
 /// Measures plans and returns these fields:
 ///
-/// - `small`: the time in milliseconds for 50 resources that have not changed;
+/// - `parse`: the time in milliseconds in which the JSON of the template with 500 resources is parsed;
+/// - `small`: the time for 50 resources that have not changed;
 /// - `same`: the time for 500 resources that have not changed;
 /// - `changed`: the time for 500 resources that have all changed;
 /// - `bytes`: the size of the template with 500 resources;
@@ -126,11 +127,24 @@ pub fn measure() -> Result<Value> {
     let tokens = String::from_utf8_lossy(&large).matches("{{resolve:").count();
     Ok(json!({
         "bytes": large.len(),
+        "parse": time_of_parsing(&large),
         "small": best_time(&small, &records.0, false)?,
         "same": best_time(&large, &records.1, false)?,
         "changed": best_time(&other, &records.1, true)?,
         "tokens": tokens,
     }))
+}
+
+/// Returns the milliseconds in which a text is parsed as JSON and dropped. They stand for the speed of the processor.
+fn time_of_parsing(text: &[u8]) -> f64 {
+    let mut best = f64::MAX;
+
+    for _ in 0..ROUNDS {
+        let start = Instant::now();
+        drop(std::hint::black_box(serde_json::from_slice::<Value>(text)));
+        best = best.min(start.elapsed().as_secs_f64() * 1000.0);
+    }
+    best
 }
 
 /// Plans once and returns `{resident, steps}`: the largest number of bytes that this process has had in

@@ -101,6 +101,20 @@ impl<'a> InitApp<'a> {
         self.command(&local_program("cdkdctl")?)
     }
 
+    /// Returns `cdkdctl` on a pseudo-terminal, which hangs up when the command is killed. Nobody answers its questions.
+    pub fn cdkdctl_on_terminal(&self) -> Result<Command> {
+        const TERMINAL: &str =
+            "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+
+        let mut command = self.command(&workspace::python()?)?;
+        command
+            .args(["-c", TERMINAL])
+            .arg(local_program("cdkdctl")?)
+            .env("TERM", "xterm")
+            .stdin(Stdio::null());
+        Ok(command)
+    }
+
     /// Returns a command in the folder of the app, which calls nothing but the emulator.
     fn command(&self, program: &Path) -> Result<Command> {
         let mut command = self.aws.api().cdkdctl_at(program);
@@ -150,12 +164,19 @@ impl<'a> InitApp<'a> {
 
     /// Whether `cdkdctl watch` has prepared the next synthesis.
     pub fn is_standing_by(&self) -> bool {
-        fs::read_dir(&self.temporary)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .any(|entry| entry.path().join("waiting").exists())
+        let entries = fs::read_dir(&self.temporary).into_iter().flatten().flatten();
+        entries.map(|entry| entry.path()).any(|folder| waits_for_a_save(&folder))
     }
+}
+
+/// Whether a folder is that of a paused synthesis. One that has started beside `tsc` never waits for a save, and neither does that
+/// of a command which was killed.
+fn waits_for_a_save(folder: &Path) -> bool {
+    let settings = fs::read(folder.join("settings.json")).unwrap_or_default();
+    let Ok(settings) = serde_json::from_slice::<Value>(&settings) else { return false };
+    let command_line = fs::read(format!("/proc/{}/cmdline", settings["parent"])).unwrap_or_default();
+
+    !command_line.is_empty() && folder.join("waiting").exists() && !folder.join("go").exists()
 }
 
 /// A running `watch` in a process group of its own, which ends when this is dropped.

@@ -51,11 +51,6 @@ pub fn measure() -> Result<Vec<Row>, String> {
             "the same in the last of 10 stacks with 300 resources"
         };
         rows.push(Row::new(name, direct, "s").below(update + around));
-        rows.push(Row::new(
-            "  with a plan first, as on a terminal",
-            changes.time("Api", stacks, cdkd(&["--refuse-data-loss"]))?,
-            "s",
-        ));
         if stacks == 1 {
             aws.api().set_service_calls(false)?;
             let controlled = changes.time("Api", stacks, cdkd(&[]))?;

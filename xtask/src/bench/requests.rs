@@ -94,7 +94,7 @@ fn count_deploy(aws: &LocalAws, version: &Version, folder: &Path) -> Result<Coun
 
 /// Whether the number of such requests depends on the speed of the machine. Events of the index arrive in batches, and `cdkdctl`
 /// polls the execution and its progress until it has ended.
-fn depends_on_clock(request: &LogEntry) -> bool {
+pub(super) fn depends_on_clock(request: &LogEntry) -> bool {
     if let Some(function) = &request.function {
         return function == "cdkd-rebuild-index";
     }
