@@ -50,7 +50,7 @@ fn check_order(folder: &str, block: usize) {
         let Some(file) = path.strip_prefix(folder).and_then(|rest| rest.strip_suffix(".rs")) else {
             continue;
         };
-        if file == "lib" || file.ends_with("tests") || file.ends_with("testing") {
+        if ["lib", "compatibility"].contains(&file) || file.ends_with("tests") || file.ends_with("testing") {
             continue;
         }
         let modules: Vec<&str> = file.trim_end_matches("/mod").split('/').collect();

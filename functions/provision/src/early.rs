@@ -12,7 +12,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::call::End;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::early::{EarlyPlan, NextStep, Producers};
-use cdkd_core::run::planning::stack::PlannedStack;
+use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};

@@ -42,8 +42,8 @@ use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::early::EarlyPlan;
-use cdkd_core::run::planning::role;
-use cdkd_core::run::planning::stack::PlannedStack;
+use cdkd_core::run::stack::PlannedStack;
+use cdkd_core::run::stack_role;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::apply::{Done, is_raised};
 use cdkd_core::run::steps::begin::note_first_ownership;
@@ -256,14 +256,14 @@ async fn assume_role(
 ) -> Result<Invocation> {
     let Session { invocation, key, run, found, .. } = session;
     if matches!(job, Job::Recover) {
-        let role = role::of_recovery(&records.record, !found.open.is_empty());
+        let role = stack_role::of_recovery(&records.record, !found.open.is_empty());
         return invocation.acting_as(role.as_ref()).await;
     }
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);
         let source =
             revisions.source(records.all_stored().iter().map(|(path, record)| (path.as_str(), record)));
-        role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
+        stack_role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
     } else {
         config.deploy()?.stack(key)?.role.clone()
     };
@@ -277,7 +277,7 @@ async fn assume_role(
     let of_stack = config.deploy().and_then(|task| task.stack(key));
     let has_new_ownership =
         of_stack.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
-    if role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
+    if stack_role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
         records.save().await?;
     }
     Ok(acting)

@@ -14,7 +14,7 @@ use cdkd_core::references::proxy;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::adoption::list_obstacles;
 use cdkd_core::run::documents::config::StackTreeIds;
-use cdkd_core::run::planning::proxy::secret_in_use;
+use cdkd_core::run::proxy_stack::secret_in_use;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::Template;

@@ -1,4 +1,4 @@
-//! Adds the stacks that may have to [follow](cdkd_core::run::planning::followers) the exports and outputs of a run.
+//! Adds the stacks that may have to [follow](cdkd_core::run::followers) the exports and outputs of a run.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use cdkd_aws::tasks::concurrently;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::is_lacking;
+use cdkd_core::run::followers::Producers;
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::planning::followers::Producers;
 use cdkd_core::state::ResourceLocation;
 use cdkd_core::{Code, Result};
 

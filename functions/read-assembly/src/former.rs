@@ -7,9 +7,9 @@ use cdkd_core::Result;
 use cdkd_core::assembly::Selection;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::RecordKey;
+use cdkd_core::run::moves::former::{is_needed, partners};
+use cdkd_core::run::moves::mapping::Mapping;
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::planning::moves::former::{is_needed, partners};
-use cdkd_core::run::planning::moves::mapping::Mapping;
 use cdkd_core::state::Record;
 use serde_json::{Map, Value};
 

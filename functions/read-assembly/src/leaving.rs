@@ -9,7 +9,7 @@ use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::planning::repeat::named_revision;
+use cdkd_core::run::redeploy::named_revision;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use serde_json::json;

@@ -40,10 +40,10 @@ use cdkd_core::run::documents::config::{
 };
 use cdkd_core::run::documents::saved_plan::SavedPlan;
 use cdkd_core::run::plan::{ApprovedPlan, Guards};
-use cdkd_core::run::planning::rollback::PREVIOUS;
 use cdkd_core::run::queue::order::id;
 use cdkd_core::run::queue::waves::{MOST_ADOPTED, MOST_STACKS, check_size};
 use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::run::rollback::PREVIOUS;
 use cdkd_core::run::steps::finish::first_items;
 use cdkd_core::run::steps::rules::Rules;
 use cdkd_core::run::{Run, RunOperation, StackRef};

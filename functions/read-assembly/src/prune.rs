@@ -1,4 +1,4 @@
-//! Adds the stacks that a deploy [prunes](cdkd_core::run::planning::pruning).
+//! Adds the stacks that a deploy [prunes](cdkd_core::run::pruning).
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -7,7 +7,7 @@ use cdkd_core::assembly::Selection;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::planning::pruning::Pruning;
+use cdkd_core::run::pruning::Pruning;
 
 use crate::leaving::{self, LeavingStack};
 use crate::members::Members;

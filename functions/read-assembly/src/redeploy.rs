@@ -15,7 +15,7 @@ use cdkd_core::plan::Recorded;
 use cdkd_core::plan::leftovers::is_called;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
-use cdkd_core::run::planning::followers::deleted_resource;
+use cdkd_core::run::followers::deleted_resource;
 use cdkd_core::state::tree::parts;
 use cdkd_core::state::{Record, ResourceLocation, ResourceState};
 use cdkd_core::{Code, Error, Result};

@@ -1,4 +1,4 @@
-//! Reads what the stacks of a rollback [go back to](cdkd_core::run::planning::rollback), and writes it as a cloud assembly.
+//! Reads what the stacks of a rollback [go back to](cdkd_core::run::rollback), and writes it as a cloud assembly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,13 @@ use cdkd_core::revision::history::History;
 use cdkd_core::revision::log::{Log, RollbackPoint};
 use cdkd_core::run::Run;
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::planning::repeat::named_revision;
-use cdkd_core::run::planning::rollback::attempts::Attempts;
-use cdkd_core::run::planning::rollback::commits::CommitSearch;
-use cdkd_core::run::planning::rollback::resources::{Given, restorations};
-use cdkd_core::run::planning::rollback::selection::{RollbackScope, cannot_go_back, check_named};
-use cdkd_core::run::planning::rollback::target::{LastDeploy, NamedStacks};
-use cdkd_core::run::planning::rollback::{PREVIOUS, Returning, notice_of_lookups};
+use cdkd_core::run::redeploy::named_revision;
+use cdkd_core::run::rollback::attempts::Attempts;
+use cdkd_core::run::rollback::commits::CommitSearch;
+use cdkd_core::run::rollback::resources::{Given, restorations};
+use cdkd_core::run::rollback::selection::{RollbackScope, cannot_go_back, check_named};
+use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
+use cdkd_core::run::rollback::{PREVIOUS, Returning, notice_of_lookups};
 use cdkd_core::run::steps::watch::RollbackReport;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};

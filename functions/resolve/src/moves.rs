@@ -1,4 +1,4 @@
-//! Decides which resources of a run move. See [`cdkd_core::run::planning::moves`].
+//! Decides which resources of a run move. See [`cdkd_core::run::moves`].
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -10,8 +10,8 @@ use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::resource_types::facts;
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::DeployTask;
+use cdkd_core::run::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::plan::StackReason;
-use cdkd_core::run::planning::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::safeguard::Safeguard;
 use cdkd_core::state::tree::key_of;

@@ -10,10 +10,10 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::digest_of_records;
+use cdkd_core::run::expiring_moves;
 use cdkd_core::run::plan::{
     Foresight, FoundStack, Paths, RunPlan, RunPlanner, mark_recreated, qualified_names,
 };
-use cdkd_core::run::planning::expiring;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Error, Result};
@@ -62,7 +62,7 @@ async fn plan_stacks<'c>(
     let paths = if has_names { paths(invocation, run, &stacks).await? } else { Vec::new() };
     let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
     let moves = Box::pin(moves::decide(invocation, run, view, task, &allowed, &mut stacks)).await?;
-    expiring::inherit(&mut stacks, &moves.decided);
+    expiring_moves::inherit(&mut stacks, &moves.decided);
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
     let planned_stacks = planned_stacks(&stacks)?;

@@ -1,4 +1,4 @@
-//! Finds the exports that a run [retires](cdkd_core::run::planning::retirement), or keeps retired.
+//! Finds the exports that a run [retires](cdkd_core::run::retired_exports), or keeps retired.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use cdkd_aws::references::View;
 use cdkd_core::Result;
 use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::planned_stacks::PlannedStacks;
-use cdkd_core::run::planning::retirement::{self, Candidate};
+use cdkd_core::run::retired_exports::{self, Candidate};
 use cdkd_core::run::steps::resolve::UnplannedStack;
 
 /// Tells each stack which of the exports that it gives up stay for others, and returns all of these. Without `is_asked`, only
@@ -42,7 +42,7 @@ pub(crate) async fn decide(
         }
         candidates.push(candidate);
     }
-    for (stack, retire) in stacks.iter_mut().zip(retirement::decide(&candidates)) {
+    for (stack, retire) in stacks.iter_mut().zip(retired_exports::decide(&candidates)) {
         stack.retire = retire;
     }
     let is_retired = |(owner, name): &(_, String)| {

@@ -3,7 +3,7 @@
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::references::extract::RecordReferences;
-use cdkd_core::run::planning::expiry::{destroy_of, obstacle, warning_marker};
+use cdkd_core::run::expiry::{destroy_of, obstacle, warning_marker};
 use cdkd_core::state::Record;
 use cdkd_core::text::one_line;
 

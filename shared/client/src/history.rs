@@ -7,10 +7,10 @@ use cdkd_core::revision::history::{Before, EntryKey};
 use cdkd_core::revision::log::{self, Log, LoggedRun};
 use cdkd_core::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use cdkd_core::run::documents::history::{Entry, StoredEntry};
-use cdkd_core::run::planning::rollback::attempts::LogReader;
-use cdkd_core::run::planning::rollback::commits::CommitSearch;
-use cdkd_core::run::planning::rollback::live::{PartialDeploy, live_commit, partial_deploys};
-use cdkd_core::run::planning::rollback::target::{Deployer, LastDeploy, NamedStacks};
+use cdkd_core::run::rollback::attempts::LogReader;
+use cdkd_core::run::rollback::commits::CommitSearch;
+use cdkd_core::run::rollback::live::{PartialDeploy, live_commit, partial_deploys};
+use cdkd_core::run::rollback::target::{Deployer, LastDeploy, NamedStacks};
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 

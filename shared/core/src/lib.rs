@@ -7,6 +7,7 @@
 
 pub mod assembly;
 pub mod assets;
+mod compatibility;
 pub mod digest;
 pub mod drift;
 pub mod error;

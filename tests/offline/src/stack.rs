@@ -6,7 +6,7 @@ use cdkd_core::plan::{self, Plan, show};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::{DeployTask, RunConfig, StackConfig, Task};
 use cdkd_core::run::plan::{Deployment, Paths, RunPlan, Surroundings};
-use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
+use cdkd_core::run::stack::{BoundStack, StackInputs};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::state::Record;

@@ -6,11 +6,11 @@ use cdkd_aws::edge::CaughtError;
 use cdkd_core::Result;
 use cdkd_core::error::Cause;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::planning::unchanged::UnchangedStacks;
 use cdkd_core::run::reports::timeline;
 use cdkd_core::run::steps::finish::{
     Ended, Ending, ExecutionOutput, Outcome, RunResult, StackReport, StackSummary,
 };
+use cdkd_core::run::unchanged::UnchangedStacks;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use cdkd_aws::Invocation;
 use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
-use cdkd_core::run::planning::rollback::attempts::Attempts;
+use cdkd_core::run::rollback::attempts::Attempts;
 use cdkd_core::run::steps::finish::{Outcome, StackSummary, is_complete};
 use cdkd_core::run::{Run, RunOperation};
 use cdkd_core::{Error, Result};

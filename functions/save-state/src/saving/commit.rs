@@ -5,7 +5,7 @@ use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
 use cdkd_core::run::documents::assets::StackAssets;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::planning::stack::PlannedStack;
+use cdkd_core::run::stack::PlannedStack;
 use cdkd_core::run::steps::begin::{Begun, stack_id_of};
 use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::finish::{Ended, Outcome, StackReport, StackSummary};

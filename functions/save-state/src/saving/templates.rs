@@ -5,7 +5,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_core::Result;
-use cdkd_core::run::planning::stack::StackInputs;
+use cdkd_core::run::stack::StackInputs;
 use cdkd_core::state::stack_records::StackRecords;
 
 /// Writes the templates of those stacks of a tree that are on record, and deletes their earlier versions.

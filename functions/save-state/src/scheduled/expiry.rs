@@ -1,4 +1,4 @@
-//! The schedule warns of stacks that are about to [expire](cdkd_core::run::planning::expiry). A later pass starts their destroy.
+//! The schedule warns of stacks that are about to [expire](cdkd_core::run::expiry). A later pass starts their destroy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
-use cdkd_core::run::planning::expiry::{destroy_of, ending, is_over, unused, warning_marker};
+use cdkd_core::run::expiry::{destroy_of, ending, is_over, unused, warning_marker};
 use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Error, Result};
 use serde_json::json;

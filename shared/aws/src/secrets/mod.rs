@@ -20,7 +20,7 @@ use std::rc::Rc;
 
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, Region};
-use cdkd_core::run::planning::stack::{BoundStack, StackInputs};
+use cdkd_core::run::stack::{BoundStack, StackInputs};
 use cdkd_core::secrets::attribute_store::text_to_encode;
 use cdkd_core::secrets::dynamic_reference;
 use cdkd_core::secrets::redactor::{KnownSecret, Redactor, SecretFlow};

@@ -5,7 +5,7 @@ use cdkd_core::revision::history::EntryKey;
 use cdkd_core::revision::log::{self, Log, LogKey, LoggedRun};
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
 use cdkd_core::run::documents::history::StoredEntry;
-use cdkd_core::run::planning::rollback::attempts::LogReader;
+use cdkd_core::run::rollback::attempts::LogReader;
 use cdkd_core::{Code, Error, Result, format};
 
 use crate::settings;

@@ -6,8 +6,8 @@ use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::{Adoption, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
-use cdkd_core::run::planning::rollback::PREVIOUS;
-use cdkd_core::run::planning::rollback::target::NamedStacks;
+use cdkd_core::run::rollback::PREVIOUS;
+use cdkd_core::run::rollback::target::NamedStacks;
 use clap::Args;
 
 use crate::account::connect;

@@ -6,7 +6,7 @@ use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Res
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::abridged;
 use cdkd_core::references::picture::PictureView;
-use cdkd_core::run::planning::rollback::live::PartialDeploy;
+use cdkd_core::run::rollback::live::PartialDeploy;
 use cdkd_core::text::one_line;
 use serde_json::{Value, json};
 

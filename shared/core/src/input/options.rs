@@ -133,7 +133,7 @@ pub enum OnExportChange {
     #[default]
     Warn,
     Refuse,
-    /// It deploys them again ([`crate::run::planning::followers`]).
+    /// It deploys them again ([`crate::run::followers`]).
     Follow,
 }
 
@@ -143,7 +143,7 @@ pub enum OnExportChange {
 pub enum OnExportRemoval {
     #[default]
     Refuse,
-    /// The export stays for these stacks ([`crate::run::planning::retirement`]).
+    /// The export stays for these stacks ([`crate::run::retired_exports`]).
     Retire,
 }
 

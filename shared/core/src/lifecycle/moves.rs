@@ -5,7 +5,7 @@ use super::steps::StepEnd;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
 use crate::resource_types::facts;
-use crate::run::planning::moves::old_id_in_use;
+use crate::run::moves::old_id_in_use;
 use crate::run::steps::apply::Work;
 use crate::state::{Record, ResourceLocation, ResourceState};
 

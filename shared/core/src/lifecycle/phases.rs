@@ -17,7 +17,7 @@ use crate::plan::{self, Plan, Step};
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, UndoneRun};
 use crate::resource_types::facts;
-use crate::run::planning::intent::begin_nested;
+use crate::run::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::safeguard::Safeguard;

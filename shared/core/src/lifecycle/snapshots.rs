@@ -12,7 +12,7 @@ use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
 use crate::provider::Fault;
 use crate::resource_types::snapshot;
-use crate::run::planning::retirement;
+use crate::run::retired_exports;
 use crate::run::steps::apply::{Work, is_raised};
 use crate::services::lambda_version::names_other_version;
 use crate::state::ResourceState;
@@ -107,7 +107,7 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         let deletes = || {
             let mut deletes = plan::deletes_in(tree, &self.record())?;
-            retirement::keep_as_planned(&mut deletes, plan);
+            retired_exports::keep_as_planned(&mut deletes, plan);
             plan.spared_leftovers.apply(&mut deletes);
             if let Some(restoration) = options.restoration {
                 restoration.spare(&mut deletes);

@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::compatibility::Occasion;
 use crate::digest::Digest;
 use crate::name::RecordKey;
 
@@ -35,9 +36,6 @@ pub enum RunKind {
     Follow,
     Rollback,
 }
-
-/// The earlier name of [`RunKind`], which users of the client library may still use.
-pub type Occasion = RunKind;
 
 impl RunKind {
     /// Whether the run has brought a new revision, as opposed to repeating one or going back to one.

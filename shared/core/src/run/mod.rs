@@ -2,9 +2,8 @@
 //!
 //! Each step is an invocation of a function. Data that is too long for a payload is a document in the runs
 //! bucket, below `runs/{name}/`. The step that writes a document returns its digest, the state machine passes
-//! the digest on, and a later step accepts the document only with this digest (requirement U4). A step that is tried
-//! again may find a document that it wrote before. It recognizes the document by the ARN of the execution,
-//! because an execution of the other state machine may have the same name.
+//! the digest on, and a later step accepts the document only with this digest (requirement U4). Each document has the ARN
+//! of its execution. A retried step reuses a document only if that ARN matches, because a deploy and a destroy can have the same name.
 //!
 //! | step | document | decides |
 //! |---|---|---|
@@ -13,7 +12,7 @@
 //! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
 //! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
 //! | [`early`] | `early/` | what a new stack creates before its producers have ended |
-//! | [`steps::resolve`] | `plan.json` | the plan of a stack, with the help of [`planning`] |
+//! | [`steps::resolve`] | `plan.json` | the plan of a stack |
 //! | [`steps::apply`] | `done/` | what happens after a resource has failed |
 //! | [`steps::stage`], [`steps::watch`] | `staged.json`, `interrupted.json`, `undone.json` | what later stacks read while alarms are watched, and how a run ends after an alarm |
 //! | [`steps::publish`] | | which outputs, exports, imports and revision the records have |
@@ -21,15 +20,35 @@
 //! | [`steps::commit`], [`steps::abort`] | `ended.json` | the final records of a stack, and its summary |
 //! | [`steps::finish`] | `result.json` | the outcome of the run, and the output of its execution |
 //!
+//! [`plan`] makes and judges the plan of a whole run, from the [plans of its stacks](crate::plan). The other modules have one feature
+//! each, such as [`rollback`], [`moves`] or [`pruning`].
+//!
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
 
+pub mod adoption;
 pub mod documents;
 pub mod early;
+pub mod expiring_moves;
+pub mod expiry;
+pub mod followers;
+pub mod intent;
+pub mod moves;
 pub mod plan;
-pub mod planning;
+mod proxy_readers;
+pub mod proxy_stack;
+pub mod pruning;
 pub mod queue;
+pub mod redeploy;
 pub mod reports;
+pub mod retired_exports;
+pub mod rewritten_parameters;
+pub mod rollback;
+pub mod stack;
+pub mod stack_role;
 pub mod steps;
+pub mod unchanged;
+
+pub use crate::compatibility::planning;
 
 use std::collections::BTreeMap;
 

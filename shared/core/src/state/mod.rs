@@ -34,18 +34,5 @@ pub use references::{
 };
 pub use resource_state::{ProvisionedBy, ResourceState, is_same};
 
-/// The client library returns records, so the names of earlier versions of cdkd stay.
-#[deprecated = "use `ResourceState`"]
-pub type Row = ResourceState;
-
-impl Record {
-    #[deprecated = "use `resources`"]
-    pub fn rows(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
-        self.resources()
-    }
-
-    #[deprecated = "use `resource`"]
-    pub fn row(&self, logical_id: &str) -> Option<ResourceState> {
-        self.resource(logical_id)
-    }
-}
+#[expect(deprecated, reason = "programs name it by this path")]
+pub use crate::compatibility::Row;

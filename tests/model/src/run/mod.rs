@@ -23,7 +23,7 @@ use cdkd_core::provider::Open;
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::planning::intent::destroy_intent;
+use cdkd_core::run::intent::destroy_intent;
 use cdkd_core::run::steps::abort::{Keep, StackProgress, UnfinishedState, abort_all};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::steps::clean_up;

@@ -18,7 +18,6 @@ use cdkd_core::references::imports::{RecordAction, Save, record_imports};
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::references::resolve::FoundValue;
 use cdkd_core::references::{origins, scan};
-use cdkd_core::run::planning::{intent, retirement};
 use cdkd_core::run::steps::abort::{self, Keep};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::steps::clean_up::{take_back_held, withdraw_held};
@@ -26,6 +25,7 @@ use cdkd_core::run::steps::commit;
 use cdkd_core::run::steps::prepare::{PreparedStack, held};
 use cdkd_core::run::steps::publish::{self, Evaluation, StackEvaluation};
 use cdkd_core::run::steps::resolve::{Planned, StackChanges, before};
+use cdkd_core::run::{intent, retired_exports};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{Change, Deploy, Provenance, Record, ResourceState, RetiredExports};
@@ -310,7 +310,7 @@ impl Run {
         let retired = self.retired(world, &records.record);
         let mut deletes =
             plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
-        retirement::keep(&mut deletes, &retired.values().flatten().cloned().collect());
+        retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::of(records.own().map(|(_, record)| record)).mark(&mut deletes);
         let doomed = RemovedResources::of(&deletes, &records.record);
@@ -333,7 +333,7 @@ impl Run {
         paths.insert(template.path());
         let part = |path: &str| {
             let own = records.own().find(|(own, _)| *own == path).map(|(_, record)| before(record));
-            let own = retirement::without(
+            let own = retired_exports::without(
                 own.unwrap_or_else(|| Record::new(&records.key_of(path))),
                 retired.keys(),
             );

@@ -140,7 +140,7 @@ impl StoredEntry {
     /// left over are in the entry of that one. Otherwise a rollback would undo only the run that has tried them again.
     ///
     /// # Errors
-    /// Returns the errors of [`BoundStack::revision`](crate::run::planning::stack::BoundStack::revision).
+    /// Returns the errors of [`BoundStack::revision`](crate::run::stack::BoundStack::revision).
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
         let deploy = stack.record.deploy().unwrap_or_default();
         let failing = stuck(&plan.deletes);

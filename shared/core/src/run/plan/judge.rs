@@ -17,7 +17,7 @@ use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, Task};
 use crate::run::documents::saved_plan::{check_bases, id_of};
-use crate::run::planning::expiring;
+use crate::run::expiring_moves;
 use crate::run::queue::order::id;
 use crate::run::reports::destroy::{unfinished_departure, unfinished_move};
 use crate::run::steps::prepare::{PreparedStack, protection};
@@ -152,7 +152,7 @@ impl Judge<'_> {
         self.verdict.refuse(plan.refusals_of_retired());
         self.verdict.refuse(plan.moves.refusals_of(plan.stacks.iter().map(StackPlan::plan)));
         let stacks: Vec<_> = plan.deployments().map(|deployment| &deployment.stack).collect();
-        self.verdict.refuse(expiring::refusals(&stacks, &plan.moves.decided));
+        self.verdict.refuse(expiring_moves::refusals(&stacks, &plan.moves.decided));
     }
 
     /// Returns what the steps of a stack have to know, apart from its exports.

@@ -42,7 +42,7 @@ pub use self::successors::FormerProducers;
 pub use self::surroundings::{Questions, Surroundings, Timing};
 use super::documents::config::RunConfig;
 use super::documents::saved_plan::Basis;
-use super::planning::moves::Moves;
+use super::moves::Moves;
 use super::steps::resolve::{Planned, UnplannedStack};
 use crate::name::{Account, RecordKey};
 use crate::plan::Plan;
@@ -74,7 +74,7 @@ pub enum StackReason {
     Chosen,
     /// A chosen stack needs it.
     Dependency,
-    /// It has values of other stacks of the run, and [follows](super::planning::followers) them.
+    /// It has values of other stacks of the run, and [follows](super::followers) them.
     Follower,
     /// The app no longer has it, and its resources move to other stacks. Its template is empty.
     MoveSource,

@@ -13,9 +13,9 @@ use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
 use crate::run::documents::config::RunConfig;
 use crate::run::documents::saved_plan::Basis;
-use crate::run::planning::moves::{Move, Moves};
-use crate::run::planning::unchanged::Certainty;
+use crate::run::moves::{Move, Moves};
 use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::run::unchanged::Certainty;
 use crate::state::tree::key_of;
 
 /// A plan of a deploy that has some of its stacks so far.

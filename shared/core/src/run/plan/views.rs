@@ -10,7 +10,7 @@ use crate::plan::denying;
 use crate::plan::show::{self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
-use crate::run::planning::moves::Move;
+use crate::run::moves::Move;
 
 impl Deployment {
     /// Returns the exports that are shown with their consumers, because they change or go.

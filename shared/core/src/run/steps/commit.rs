@@ -6,7 +6,7 @@ use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::{Operation, Plan};
-use crate::run::planning::stack::BoundStack;
+use crate::run::stack::BoundStack;
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 

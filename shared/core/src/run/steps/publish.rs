@@ -19,7 +19,7 @@ use crate::references::exports::{self, Published};
 use crate::references::imports::{Reads, Save, record_imports};
 use crate::references::{export_state, origins};
 use crate::revision::EncodedRevision;
-use crate::run::planning::stack::BoundStack;
+use crate::run::stack::BoundStack;
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;

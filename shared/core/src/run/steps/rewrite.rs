@@ -16,7 +16,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{Account, RecordKey, Region};
 use crate::run::documents::assembly::AssemblyDocument;
 use crate::run::documents::assets::Assets;
-use crate::run::planning::stack::BoundStack;
+use crate::run::stack::BoundStack;
 use crate::state::tree::key_of;
 use crate::template::{StackTree, ValueSources};
 use crate::value::Node;
@@ -227,7 +227,7 @@ mod tests {
     use crate::assets::testing::{FROM, TO, manifest, storage};
     use crate::run::documents::assembly::DeclaredAssets;
     use crate::run::documents::config::StackConfig;
-    use crate::run::planning::stack::StackInputs;
+    use crate::run::stack::StackInputs;
     use crate::state::Record;
     use crate::state::stack_id::placeholder_stack_id;
     use crate::template::Lookups;

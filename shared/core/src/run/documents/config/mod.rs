@@ -155,7 +155,7 @@ pub struct StackConfig {
     pub existing: IndexMap<String, String>,
     /// The physical or logical ids of the [leftovers](crate::plan::leftovers) that the stack gives up.
     pub given_up: Vec<String>,
-    /// The digest of the revision that the run [repeats](crate::run::planning::repeat), unless the stack comes from an app.
+    /// The digest of the revision that the run [repeats](crate::run::redeploy), unless the stack comes from an app.
     pub repeated_revision: Option<Digest>,
     /// The revision that the record has named when a rollback or a prune was decided, or the empty text for none.
     pub expected_revision: Option<String>,

@@ -7,7 +7,7 @@ use crate::plan::show;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::{Ahead, PlannedStacks};
 use crate::run::documents::config::StackConfig;
-use crate::run::planning::stack::{BoundStack, StackInputs};
+use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
 use crate::state::stack_id::placeholder_stack_id;
 use crate::state::{ProvisionedBy, Record, ResourceState};

@@ -12,7 +12,7 @@ use crate::revision::history::{Before, EntryKey, History, RunKind};
 use crate::revision::log::{Log, LoggedRun, RollbackPoint};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
 use crate::run::documents::history::StoredEntry;
-use crate::run::planning::moves::former::partners;
+use crate::run::moves::former::partners;
 use crate::state::Record;
 
 /// The run to which a rollback refers, and all else that decides which stacks take part.

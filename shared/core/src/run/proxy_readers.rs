@@ -1,6 +1,6 @@
 //! Warns of a deploy that takes away what [stacks of CloudFormation read](crate::references::foreign_readers) from a proxy stack.
 
-use super::proxy::is_secret;
+use super::proxy_stack::is_secret;
 use crate::error::Result;
 use crate::plan::Plan;
 use crate::references::exports::OutputEntries;

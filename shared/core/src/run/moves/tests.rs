@@ -6,7 +6,7 @@ use crate::plan::snapshots::Capture;
 use crate::references::imported::Imported;
 use crate::run::documents::config::StackConfig;
 use crate::run::documents::saved_plan::{Basis, SavedPlan, check_bases, digest_of_records, requested_id};
-use crate::run::planning::stack::{BoundStack, StackInputs};
+use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
 use crate::state::ProvisionedBy;
 use crate::state::stack_id::placeholder_stack_id;

@@ -2,7 +2,7 @@
 
 use crate::error::{Code, Error};
 use crate::run::documents::config::StackConfig;
-use crate::run::planning::moves::Move;
+use crate::run::moves::Move;
 use crate::run::steps::begin::note_deploy;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::state::{Deploy, Record};
