@@ -70,9 +70,9 @@ pub(crate) async fn deploy(
     {
         first.hint = hint;
     }
-    findings.shown = plan.views(&survey.surroundings());
+    findings.shown = plan.views(&survey.external_state());
     if let Some(mut saved) = task.to_save.clone() {
-        let bases = plan.bases(&survey.surroundings()).into_iter();
+        let bases = plan.bases(&survey.external_state()).into_iter();
         saved.stacks = bases.map(|(key, basis)| (id(&key), basis)).collect();
         findings.plan_id = Some(save(invocation, &saved).await?);
     }
@@ -134,7 +134,7 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run) -> Result<Execut
     let document = |stack: &StackPlan| PlanDocument::new(&run.execution, stack.plan().clone(), None);
     let findings = Findings {
         plans: plan.stacks.iter().map(document).collect(),
-        shown: plan.views(&survey.surroundings()),
+        shown: plan.views(&survey.external_state()),
         notices: verdict.notices,
         plan_id: verdict.plan_id,
         ..Findings::default()

@@ -12,7 +12,7 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::digest_of_records;
 use cdkd_core::run::expiring_moves;
 use cdkd_core::run::plan::{
-    Foresight, FoundStack, Paths, RunPlan, RunPlanner, mark_recreated, qualified_names,
+    FoundStack, Paths, PlanFeedback, RunPlan, RunPlanner, mark_recreated, qualified_names,
 };
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::run::{Run, StackRef};
@@ -28,18 +28,18 @@ pub(crate) async fn deploy<'c>(
     config: &'c RunConfig,
     stacks: &[StackRef],
 ) -> Result<RunPlan<'c>> {
-    let mut foresight = Foresight::default();
+    let mut feedback = PlanFeedback::default();
     let mut round = 1;
     loop {
         let planned: Vec<&StackRef> =
-            stacks.iter().filter(|stack| !foresight.leaves_out(&stack.key())).collect();
+            stacks.iter().filter(|stack| !feedback.leaves_out(&stack.key())).collect();
         let read = each(&planned, |stack| {
-            read::stack(invocation, run, stack, config, foresight.lookups(config, &stack.key()))
+            read::stack(invocation, run, stack, config, feedback.lookups(config, &stack.key()))
         });
         let unplanned = Error::collect(read.await)?;
         let mut plan = Box::pin(plan_stacks(invocation, view, run, config, unplanned)).await?;
         // Each round settles at least the next stack in the order of the run.
-        if !foresight.learn(&mut plan) || round > stacks.len() {
+        if !feedback.learn(&mut plan) || round > stacks.len() {
             return Ok(plan);
         }
         round += 1;

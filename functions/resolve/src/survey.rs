@@ -9,7 +9,7 @@ use cdkd_aws::store::estate::RegionReferences;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::scan::Scan;
-use cdkd_core::run::plan::{DoomedResource, Paths, RunPlan, Surroundings, Timing, Verdict, judge};
+use cdkd_core::run::plan::{DoomedResource, ExternalState, Paths, RunPlan, Timing, Verdict, judge};
 use cdkd_core::run::steps::rules::review_request;
 use cdkd_core::run::steps::watch::AlarmProblem;
 use cdkd_core::state::Record;
@@ -19,7 +19,7 @@ use cdkd_core::{Error, Kind, Result};
 use crate::predictions::predict;
 use crate::{each, read};
 
-/// The answers to the questions of a plan.
+/// Owns what was read of the account, which an [`ExternalState`] borrows.
 #[derive(Default)]
 pub(crate) struct Survey<'v> {
     regions: Vec<Rc<RegionReferences>>,
@@ -50,33 +50,33 @@ impl<'v> Survey<'v> {
         plan: &RunPlan<'_>,
         timing: Timing,
     ) -> Result<Self> {
-        let questions = plan.questions(timing);
+        let required = plan.required_reads(timing);
         let mut survey = Self::default();
-        if questions.locks {
+        if required.locks {
             survey.locks = view.locks().await?;
         }
-        if questions.all_records {
+        if required.all_records {
             survey.regions = view.all_extracts().await?;
         } else {
-            for region in &questions.regions {
+            for region in &required.regions {
                 survey.regions.push(view.extracts_of(region).await?);
             }
         }
-        for (key, exports) in questions.proxied {
+        for (key, exports) in required.proxied {
             let importers = lasting(invocation.cloudformation.importers(&key, exports).await)?;
             survey.importers.insert(key, importers);
         }
-        for key in questions.partners {
+        for key in required.partners {
             let found = read::records_with(invocation, &key, Vec::new()).await?;
             survey.partners.extend(found.root.map(|record| (key, record)));
         }
-        let producers = Vec::from_iter(questions.producers);
+        let producers = Vec::from_iter(required.producers);
         let found = each(&producers, |key| read::records_and_paths(invocation, key, Vec::new())).await;
         // If a producer cannot be read, the plan shows its ids as they are.
         for (records, paths) in found.into_iter().flatten() {
             survey.producers.extend(records.root.map(|record| (record, paths)));
         }
-        let doomed = Vec::from_iter(questions.doomed);
+        let doomed = Vec::from_iter(required.doomed);
         let answers = each(&doomed, |(key, resources)| in_cloudformation(invocation, key, resources)).await;
         for ((key, _), answer) in doomed.iter().zip(answers) {
             // Without the permission to ask, cdkd acts as if there were no CloudFormation.
@@ -84,7 +84,7 @@ impl<'v> Survey<'v> {
                 survey.in_cloudformation.insert(key.clone(), resource);
             }
         }
-        if questions.predictions {
+        if required.predictions {
             let predictions = predict(invocation, plan).await;
             survey.predicts_refusal = predictions.iter().any(|prediction| !prediction.errors.is_empty());
         }
@@ -94,8 +94,8 @@ impl<'v> Survey<'v> {
         Ok(survey)
     }
 
-    pub fn surroundings(&self) -> Surroundings<'_> {
-        Surroundings {
+    pub fn external_state(&self) -> ExternalState<'_> {
+        ExternalState {
             records: self.regions.iter().flat_map(|region| region.iter()).collect(),
             locks: self.locks.clone(),
             importers: self.importers.clone(),
@@ -111,13 +111,13 @@ impl<'v> Survey<'v> {
 
     /// Judges the plan, with the response of the review function if that has a say.
     pub async fn judge(&self, invocation: &Invocation, plan: &RunPlan<'_>) -> Verdict {
-        let mut around = self.surroundings();
-        let verdict = judge(plan, &around);
+        let mut external = self.external_state();
+        let verdict = judge(plan, &external);
         let Some(function) = &verdict.reviewer else { return verdict };
         let config = plan.config;
-        let event = review_request(&config.run, config.action(), config.claims(), &plan.views(&around));
-        around.review = Some(reviewer::ask(invocation, function, &event).await);
-        judge(plan, &around)
+        let event = review_request(&config.run, config.action(), config.claims(), &plan.views(&external));
+        external.review = Some(reviewer::ask(invocation, function, &event).await);
+        judge(plan, &external)
     }
 }
 

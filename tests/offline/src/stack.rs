@@ -5,7 +5,7 @@ use cdkd_core::name::{Account, RecordKey};
 use cdkd_core::plan::{self, Plan, show};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::{DeployTask, RunConfig, StackConfig, Task};
-use cdkd_core::run::plan::{Deployment, Paths, RunPlan, Surroundings};
+use cdkd_core::run::plan::{Deployment, ExternalState, Paths, RunPlan};
 use cdkd_core::run::stack::{BoundStack, StackInputs};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
 use cdkd_core::run::{Run, RunOperation};
@@ -131,7 +131,7 @@ impl OfflineStack {
         for stack in &mut plan.stacks {
             stack.paths.clone_from(paths);
         }
-        Ok(plan.views(&Surroundings::default()))
+        Ok(plan.views(&ExternalState::default()))
     }
 }
 

@@ -21,7 +21,7 @@ use cdkd_core::references::export_state::lock_of;
 use cdkd_core::references::{proxy, scan};
 use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackConfig, StackOfLevel, Task};
 use cdkd_core::run::intent::destroy_intent;
-use cdkd_core::run::plan::{Surroundings, check_destroy, warning_of_destroy, warning_of_proxy_readers};
+use cdkd_core::run::plan::{ExternalState, check_destroy, warning_of_destroy, warning_of_proxy_readers};
 use cdkd_core::run::queue::capacity::{may_exceed_quota, stacks_at_once};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::queue::order::{self, Needs, Uses};
@@ -588,14 +588,14 @@ async fn look_at_others(
         let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
         let regions =
             if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
-        let around = Surroundings {
+        let external = ExternalState {
             records: regions.iter().flat_map(|region| region.iter()).collect(),
             locks,
             now: settings::now(),
-            ..Surroundings::default()
+            ..ExternalState::default()
         };
-        check_destroy(&producers.iter().collect::<Vec<_>>(), keys, &around)?;
-        warnings.extend(keys.iter().filter_map(|key| warning_of_destroy(key, keys, &around.records)));
+        check_destroy(&producers.iter().collect::<Vec<_>>(), keys, &external)?;
+        warnings.extend(keys.iter().filter_map(|key| warning_of_destroy(key, keys, &external.records)));
     }
     // A stack that is only forgotten leaves its proxy stack as it is.
     if !input.retain_all {

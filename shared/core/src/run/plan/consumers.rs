@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Deployment, RunPlan, Surroundings};
+use super::{Deployment, ExternalState, RunPlan};
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 use crate::protocol::handshake::StackIntent;
@@ -37,16 +37,16 @@ impl RunPlan<'_> {
     pub(super) fn check_consumers(
         &self,
         deployment: &Deployment,
-        around: &Surroundings<'_>,
+        external: &ExternalState<'_>,
         prepared: &mut PreparedStack,
     ) -> Vec<Error> {
         let key = deployment.stack.key();
         let mut errors = Vec::new();
         for (path, part) in &deployment.planned.parts {
-            errors.extend(self.check_names(&key_of(key, path), &part.difference.claims, around).err());
+            errors.extend(self.check_names(&key_of(key, path), &part.difference.claims, external).err());
         }
-        errors.extend(check_importers(key, around, |_| false).err());
-        match self.held_exports(deployment, around) {
+        errors.extend(check_importers(key, external, |_| false).err());
+        match self.held_exports(deployment, external) {
             Ok(held) => {
                 // An export that another stack has already is not held. Otherwise each clean-up could wait for the other.
                 let is_taken_over = |name: &String| {
@@ -62,12 +62,12 @@ impl RunPlan<'_> {
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
-    fn check_names(&self, own: &RecordKey, names: &[String], around: &Surroundings<'_>) -> Result<()> {
+    fn check_names(&self, own: &RecordKey, names: &[String], external: &ExternalState<'_>) -> Result<()> {
         if names.is_empty() {
             return Ok(());
         }
         let mut records = Vec::new();
-        for (key, record) in around.records.iter().filter(|(key, _)| key.region == own.region) {
+        for (key, record) in external.records.iter().filter(|(key, _)| key.region == own.region) {
             // A record that cannot be read may own one of the names, so it is an error.
             records.push((*key, record.map_err(Clone::clone)?));
         }
@@ -76,24 +76,24 @@ impl RunPlan<'_> {
 
     /// Refuses a plan that takes a name or a resource away from other stacks. Those of the run get their turn first, unless they keep a
     /// retired export. Returns the exports that have to stay for them until the clean-up.
-    fn held_exports(&self, deployment: &Deployment, around: &Surroundings<'_>) -> Result<Vec<String>> {
+    fn held_exports(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Result<Vec<String>> {
         if !deployment.takes_from_others() {
             return Ok(Vec::new());
         }
         let Deployment { stack, planned } = deployment;
         let key = stack.key();
-        scan::check_locks(key, around.locks.iter().copied(), around.now)?;
+        scan::check_locks(key, external.locks.iter().copied(), external.now)?;
         let is_inside = |consumer: &Consumer| self.has(&consumer.key);
         let names = deployment.lost_exports();
         let mut exports = Vec::new();
         if !names.is_empty() {
             let difference = planned.difference();
-            let found = scan::consumers(key, Some(&names), around.records.iter().copied())?;
+            let found = scan::consumers(key, Some(&names), external.records.iter().copied())?;
             exports = held(&difference, &found, is_inside);
             scan::refuse(key, &found.without(is_inside), Intent::Withdraw(&difference.lost()))?;
         }
         if !planned.removed.is_empty() {
-            let mut found = dependents::find(key, &planned.removed, around.records.iter().copied())?;
+            let mut found = dependents::find(key, &planned.removed, external.records.iter().copied())?;
             // Stacks of this run get their new values before the clean-up deletes anything. Only a retired
             // export keeps its old value.
             found.take(|dependent| {
@@ -118,19 +118,23 @@ impl RunPlan<'_> {
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if that cannot be told.
-pub fn check_destroy(producers: &[&StackIntent], all: &[RecordKey], around: &Surroundings<'_>) -> Result<()> {
+pub fn check_destroy(
+    producers: &[&StackIntent],
+    all: &[RecordKey],
+    external: &ExternalState<'_>,
+) -> Result<()> {
     let Some(first) = producers.first() else { return Ok(()) };
     let is_inside = |key: &RecordKey| all.contains(&lock_of(key));
     // If a stack of the run is locked, the run will fail to lock it.
-    let locks = around.locks.iter().copied().filter(|(key, _)| !is_inside(key));
-    scan::check_locks(&first.key, locks, around.now)?;
+    let locks = external.locks.iter().copied().filter(|(key, _)| !is_inside(key));
+    scan::check_locks(&first.key, locks, external.now)?;
     let mut scans = BTreeMap::new();
     let mut held = Vec::new();
     for StackIntent { key, removed, .. } in producers {
-        let found = scan::consumers(key, None, around.records.iter().copied())?;
+        let found = scan::consumers(key, None, external.records.iter().copied())?;
         scans.insert(key.clone(), found.without(|consumer| is_inside(&consumer.key)));
         if !removed.is_empty() {
-            let mut found = dependents::find(key, removed, around.records.iter().copied())?;
+            let mut found = dependents::find(key, removed, external.records.iter().copied())?;
             found.take(|dependent| is_inside(&dependent.consumer.key));
             held.extend(found.refuse(key).err());
         }
@@ -143,9 +147,9 @@ pub fn check_destroy(producers: &[&StackIntent], all: &[RecordKey], around: &Sur
 /// the proxy stack.
 pub(super) fn check_importers(
     key: &RecordKey,
-    around: &Surroundings<'_>,
+    external: &ExternalState<'_>,
     goes: impl Fn(&Consumer) -> bool,
 ) -> Result<()> {
-    let Some(importers) = around.importers.get(key) else { return Ok(()) };
+    let Some(importers) = external.importers.get(key) else { return Ok(()) };
     proxy::refuse(key, &importers.clone()?.without(goes))
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers};
 use super::snapshots::{StrandedSnapshot, warnings_of};
-use super::{Action, ApprovedPlan, Deployment, RunPlan, StackPlan, StackReason, Surroundings, Work};
+use super::{Action, ApprovedPlan, Deployment, ExternalState, RunPlan, StackPlan, StackReason, Work};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::losses::loses_data;
@@ -80,14 +80,14 @@ impl Verdict {
 
 /// Returns all refusals of a plan: those of consumers and export names, of protection, of owners, of moves, of data, of the approval, of the rules
 /// and of the alarms.
-pub fn judge(plan: &RunPlan<'_>, around: &Surroundings<'_>) -> Verdict {
+pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
     let mut judge =
-        Judge { plan, around, edges: Edges::on_record(&around.records), verdict: Verdict::default() };
+        Judge { plan, external, edges: Edges::on_record(&external.records), verdict: Verdict::default() };
     match &plan.config.task {
         Task::Deploy(task) => judge.stacks_of_deploy(task),
         Task::Destroy(task) => judge.stacks_of_destroy(task),
     }
-    judge.verdict.refuse(plan.refusals_of_owners(around));
+    judge.verdict.refuse(plan.refusals_of_owners(external));
     judge.verdict.refuse(plan.refused_losses());
     if plan.guards.need_views() {
         judge.changes();
@@ -97,7 +97,7 @@ pub fn judge(plan: &RunPlan<'_>, around: &Surroundings<'_>) -> Verdict {
 
 struct Judge<'j> {
     plan: &'j RunPlan<'j>,
-    around: &'j Surroundings<'j>,
+    external: &'j ExternalState<'j>,
     /// The edges of all records that were read.
     edges: Edges,
     verdict: Verdict,
@@ -115,12 +115,12 @@ impl Judge<'_> {
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
-            for (other, its_record) in &self.around.partners {
+            for (other, its_record) in &self.external.partners {
                 self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, its_record));
             }
         }
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
-            self.verdict.refuse(check_bases(approved, &plan.bases(self.around)).err());
+            self.verdict.refuse(check_bases(approved, &plan.bases(self.external)).err());
         }
         // Changes of IAM permissions take time to spread, also to the resources of later stacks (requirement
         // P25).
@@ -136,7 +136,7 @@ impl Judge<'_> {
                 prepared.warnings.extend(plan.warnings_of_alarms(stack));
             }
             prepared.follows_permissions = after_permissions.contains(stack.key());
-            let errors = plan.check_consumers(deployment, self.around, &mut prepared);
+            let errors = plan.check_consumers(deployment, self.external, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
             let removal = if task.requests.only_forgets {
                 check_forgetting(stack.plan()).and_then(|()| deployment.stack.check_giving_up(stack.plan()))
@@ -174,7 +174,7 @@ impl Judge<'_> {
         // The views of a dry run have these already.
         if !plan.is_dry_run() {
             warnings.extend(stack.warnings_of_empty_successors());
-            warnings.extend(plan.warnings_of_readers(stack, self.around));
+            warnings.extend(plan.warnings_of_readers(stack, self.external));
         }
         PreparedStack {
             warnings,
@@ -191,7 +191,7 @@ impl Judge<'_> {
 
     fn stacks_of_destroy(&mut self, task: &DestroyTask) {
         let plan = self.plan;
-        let around = self.around;
+        let external = self.external;
         let keys = plan.config.stacks();
         // In a hand-over CloudFormation has imported the stacks, so their consumers lose nothing.
         if !task.hand_over {
@@ -200,18 +200,18 @@ impl Judge<'_> {
                 Work::Deploy(_) => None,
             });
             let producers: Vec<_> = intents.filter(|intent| intent.takes_from_others()).collect();
-            self.verdict.refuse(check_destroy(&producers, &keys, around).err());
+            self.verdict.refuse(check_destroy(&producers, &keys, external).err());
         }
         // A stack that is only forgotten keeps its proxy stack and all of its resources.
         let deleted_stacks = if task.retain_all { &[] } else { &plan.stacks[..] };
         let deleted = || deleted_stacks.iter();
         let of_importers = deleted().filter_map(|stack| {
-            check_importers(stack.key(), around, |importer| plan.has(&importer.key)).err()
+            check_importers(stack.key(), external, |importer| plan.has(&importer.key)).err()
         });
         self.verdict.refuse(scan::together(of_importers.collect()).err());
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
         for stack in deleted() {
-            for (other, its_record) in &around.partners {
+            for (other, its_record) in &external.partners {
                 self.verdict.refuse(unfinished_move(stack.key(), stack.record(), other, its_record));
                 self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, its_record));
             }
@@ -221,14 +221,14 @@ impl Judge<'_> {
             for stack in &plan.stacks {
                 let key = stack.key();
                 let end = stack.record().deploy().and_then(|deploy| deploy.expires_at);
-                if end.is_none_or(|end| end > around.now) {
+                if end.is_none_or(|end| end > external.now) {
                     self.verdict.refuse([Error::new(Code::PlanOutdated, format!("{key} has not expired"))]);
                 }
-                self.verdict.refuse(plan.check_unused(key, &self.edges, around).err());
+                self.verdict.refuse(plan.check_unused(key, &self.edges, external).err());
             }
         }
         if let Some(ApprovedPlan::Destroy(given)) = &plan.guards.approved
-            && !plan.has_id_of_destroy(given, around)
+            && !plan.has_id_of_destroy(given, external)
         {
             let message = "the plan is out of date: the destroy would now delete or retain other resources, or concern other readers";
             self.verdict.refuse([Error::new(Code::PlanOutdated, message).hint(HINT_OF_DESTROY)]);
@@ -240,9 +240,9 @@ impl Judge<'_> {
     fn changes(&mut self) {
         let plan = self.plan;
         let guards = &self.plan.guards;
-        let views = plan.views(self.around);
+        let views = plan.views(self.external);
         let reason = if guards.stops_to_ask {
-            approval::first_question(&views, guards.approval, self.around.predicts_refusal)
+            approval::first_question(&views, guards.approval, self.external.predicts_refusal)
         } else {
             approval::reason(&views, guards.approval)
         };
@@ -263,12 +263,12 @@ impl Judge<'_> {
             return;
         }
         self.saved_plan(&changing);
-        self.verdict.refuse(self.around.alarm.clone().map(|found| match found {
+        self.verdict.refuse(self.external.alarm.clone().map(|found| match found {
             Ok(problem) => problem.before_deploy(),
             Err(error) => error,
         }));
         let Some(function) = guards.rules.reviewer(&changing) else { return };
-        match self.around.review.clone().map(verdict) {
+        match self.external.review.clone().map(verdict) {
             Some(Ok(())) => self.verdict.notices.push("the review function allows this plan".to_owned()),
             Some(Err(refusal)) => self.verdict.refuse([refusal]),
             // The function is not asked about a run that is refused anyway.
@@ -290,7 +290,7 @@ impl Judge<'_> {
         if !plan.is_dry_run() {
             self.verdict.refuse([refusal]);
         } else if is_destroy {
-            let id = plan.id_of_destroy(self.around);
+            let id = plan.id_of_destroy(self.external);
             self.verdict.notices.push(format!("{}: add `--plan {id}` to the command", refusal.message()));
             self.verdict.plan_id = Some(id);
         } else {
@@ -301,20 +301,20 @@ impl Judge<'_> {
 
 impl RunPlan<'_> {
     /// Returns the id that stands for the steps of a destroy, for the stacks as they were created, and for their readers.
-    fn id_of_destroy(&self, around: &Surroundings<'_>) -> String {
+    fn id_of_destroy(&self, external: &ExternalState<'_>) -> String {
         let mut bound = BTreeMap::new();
         for stack in &self.stacks {
             let stack_id =
                 stack.record().deploy().filter(|deploy| deploy.deployed).map(|deploy| deploy.stack_id);
-            bound.insert(stack.key().to_string(), (stack_id, self.losing_readers(stack, around)));
+            bound.insert(stack.key().to_string(), (stack_id, self.losing_readers(stack, external)));
         }
         id_of(json!([self.id_of_steps(), bound]).to_string().as_bytes())
     }
 
     /// Whether `given` is the id of this destroy. Earlier versions of cdkd have given out the id of the steps
     /// alone, so that counts too.
-    fn has_id_of_destroy(&self, given: &str, around: &Surroundings<'_>) -> bool {
-        [self.id_of_destroy(around), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
+    fn has_id_of_destroy(&self, given: &str, external: &ExternalState<'_>) -> bool {
+        [self.id_of_destroy(external), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }
 
     fn id_of_steps(&self) -> String {

@@ -1,6 +1,6 @@
 //! Refuses what would take a stack from its app, a resource from CloudFormation, or data from its protection.
 
-use super::{Action, RunPlan, StackPlan, StackReason, Surroundings};
+use super::{Action, ExternalState, RunPlan, StackPlan, StackReason};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::plan::losses::destroys_data;
@@ -43,9 +43,9 @@ impl StackPlan {
 }
 
 impl RunPlan<'_> {
-    pub(super) fn refusals_of_owners(&self, around: &Surroundings<'_>) -> Vec<Error> {
+    pub(super) fn refusals_of_owners(&self, external: &ExternalState<'_>) -> Vec<Error> {
         let mut errors: Vec<Error> =
-            around.in_cloudformation.iter().map(|(key, stack)| of_cloudformation(key, stack)).collect();
+            external.in_cloudformation.iter().map(|(key, stack)| of_cloudformation(key, stack)).collect();
         errors.extend(self.stacks.iter().filter_map(new_owner_of_dependency));
         if self.config.action() == Action::Expire {
             errors.extend(self.stacks.iter().flat_map(imported_resources));

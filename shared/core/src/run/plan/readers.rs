@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::dependents::has_used;
-use super::{Action, Deployment, RunPlan, StackPlan, Surroundings};
+use super::{Action, Deployment, ExternalState, RunPlan, StackPlan};
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::companions::deleted_target;
@@ -244,12 +244,16 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks that keep an old value of a stack, or lose what it names, because the run gives them no other.
-    pub(super) fn affected_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
-        let mut readers = readers::of(stack.key(), &around.records);
+    pub(super) fn affected_readers(
+        &self,
+        stack: &StackPlan,
+        external: &ExternalState<'_>,
+    ) -> Vec<show::Reader> {
+        let mut readers = readers::of(stack.key(), &external.records);
         readers.retain(|reader| !self.has(reader.key));
         let mut affected = self.readers_in_run(stack);
-        affected.extend(self.importers_behind_read(stack, around));
-        affected.extend(self.distant_readers(stack, around));
+        affected.extend(self.importers_behind_read(stack, external));
+        affected.extend(self.distant_readers(stack, external));
         let proxy_outputs = stack.record().proxy_outputs();
         if readers.is_empty() && proxy_outputs.is_empty() {
             return affected;
@@ -296,7 +300,7 @@ impl RunPlan<'_> {
     /// Returns the importers outside of the run that lose a resource in this way: the stack reads a value
     /// with `Fn::GetStackOutput` and exports it again. The import does not protect the resource, because the
     /// read does not.
-    fn importers_behind_read(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
+    fn importers_behind_read(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<show::Reader> {
         if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
             return Vec::new();
         }
@@ -310,25 +314,25 @@ impl RunPlan<'_> {
             return Vec::new();
         }
         let importers =
-            scan::consumers(stack.key(), Some(&lost), around.records.iter().copied()).unwrap_or_default();
+            scan::consumers(stack.key(), Some(&lost), external.records.iter().copied()).unwrap_or_default();
         let outside = importers.consumers.iter().filter(|importer| !self.has(&importer.key));
         outside.map(|importer| shown(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
     }
 
     /// Returns the readers behind other stacks, all outside of the run, if a stack deletes what an earlier deploy has left. That deploy
     /// may have reached only some of them, and their records do not say what an old value names.
-    fn distant_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<show::Reader> {
+    fn distant_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<show::Reader> {
         if !stack.deletes_leftovers() {
             return Vec::new();
         }
-        let edges = Edges::on_record(&around.records);
+        let edges = Edges::on_record(&external.records);
         let relays: BTreeSet<_> =
             edges.unprotected(stack.key()).into_iter().map(|edge| &edge.producer).collect();
         let is_distant = |reader: &Reader<'_>| {
             relays.contains(&lock_of(&reader.source)) && !self.has(&reader.source) && !self.has(reader.key)
         };
         let show = |reader: Reader<'_>| shown(reader.key, &qualified(&reader), ReaderEffect::Loses);
-        readers::all(&around.records).filter(is_distant).map(show).collect()
+        readers::all(&external.records).filter(is_distant).map(show).collect()
     }
 
     fn losses(&self, counts: impl Fn(&StackPlan) -> bool) -> Losses {
@@ -341,21 +345,21 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks of cdkd that the plan of a stack may leave without a resource, each as `Stack/region`.
-    pub(super) fn losing_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> BTreeSet<String> {
-        let readers = self.affected_readers(stack, around).into_iter();
+    pub(super) fn losing_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> BTreeSet<String> {
+        let readers = self.affected_readers(stack, external).into_iter();
         let losing =
             readers.filter(|reader| reader.effect == ReaderEffect::Loses && !reader.is_in_cloudformation);
         losing.map(|reader| format!("{}/{}", reader.stack, reader.region)).collect()
     }
 
     /// Returns what the plan of each stack was made from, with the readers that it may leave without a resource.
-    pub fn bases(&self, around: &Surroundings<'_>) -> Vec<(RecordKey, Basis)> {
+    pub fn bases(&self, external: &ExternalState<'_>) -> Vec<(RecordKey, Basis)> {
         let has_open_calls = self.deployments().any(|deployment| !deployment.stack.open_calls.is_empty());
         let needs_outlines = has_open_calls || self.guards.approved.is_some();
 
         let basis = |stack: &StackPlan| {
             let mut basis = stack.basis.clone()?;
-            basis.losing_readers = Some(self.losing_readers(stack, around));
+            basis.losing_readers = Some(self.losing_readers(stack, external));
             if needs_outlines {
                 basis.outline = Some(PlanOutline::new(&stack.deployment()?.stack, stack.plan()));
             }
@@ -365,7 +369,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns the warnings about those readers, for a run whose plan nobody sees.
-    pub(super) fn warnings_of_readers(&self, stack: &StackPlan, around: &Surroundings<'_>) -> Vec<String> {
+    pub(super) fn warnings_of_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<String> {
         let warning = |reader: show::Reader| {
             let show::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
@@ -379,7 +383,7 @@ impl RunPlan<'_> {
             )
         };
         // The plan of the stack warns of those in CloudFormation.
-        let readers = self.affected_readers(stack, around).into_iter();
+        let readers = self.affected_readers(stack, external).into_iter();
         readers.filter(|reader| !reader.is_in_cloudformation).map(warning).collect()
     }
 
@@ -400,9 +404,9 @@ impl RunPlan<'_> {
         &self,
         key: &RecordKey,
         edges: &Edges,
-        around: &Surroundings<'_>,
+        external: &ExternalState<'_>,
     ) -> Result<()> {
-        readers::check_complete(key, &around.records)?;
+        readers::check_complete(key, &external.records)?;
         let dependents = self.outside_dependents(key, edges, &[EdgeKind::Read, EdgeKind::Order]);
         if dependents.is_empty() {
             return Ok(());

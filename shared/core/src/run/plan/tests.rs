@@ -152,10 +152,10 @@ fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
     planner.finish(paths, &BTreeMap::new()).unwrap()
 }
 
-fn among(stored: &[(RecordKey, RecordReferences)]) -> Surroundings<'_> {
-    Surroundings {
+fn among(stored: &[(RecordKey, RecordReferences)]) -> ExternalState<'_> {
+    ExternalState {
         records: stored.iter().map(|(key, record)| (key, Ok(record))).collect(),
-        ..Surroundings::default()
+        ..ExternalState::default()
     }
 }
 
@@ -173,8 +173,8 @@ fn reviewed() -> Guards {
     Guards { rules, ..Guards::default() }
 }
 
-fn allowing() -> Surroundings<'static> {
-    Surroundings { review: Some(Ok(json!({"allow": true}))), ..Surroundings::default() }
+fn allowing() -> ExternalState<'static> {
+    ExternalState { review: Some(Ok(json!({"allow": true}))), ..ExternalState::default() }
 }
 
 /// Returns how a stack fares at its turn, after the run was judged with another plan of it.
@@ -201,7 +201,8 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
     let wanted = json!({"Filter": filter("b"), "Clicks": stream(json!({"ShardCount": 1, "RetentionPeriodHours": 48})), "Jobs": queue("b")});
     let warnings = |triggers: Option<RollbackTriggers>| {
         let config = deploy(Guards { triggers, ..Guards::default() }, &["Api"]);
-        let mut views = plan(&config, vec![stack("Api", &deployed, &wanted)]).views(&Surroundings::default());
+        let mut views =
+            plan(&config, vec![stack("Api", &deployed, &wanted)]).views(&ExternalState::default());
         let mut warnings = views.remove(0).warnings;
         warnings.retain(|warning| warning.contains("an alarm"));
         warnings.sort();
@@ -225,7 +226,7 @@ fn a_plan_warns_if_it_deletes_an_alarm_that_the_stacks_watch() {
     let triggers = Some(RollbackTriggers { alarm_arns, monitoring_time_minutes: 1 });
     let config = deploy(Guards { triggers, ..Guards::default() }, &["Api"]);
     let api = stack("Api", &json!({"Errors": alarm, "Other": alarm}), &json!({"News": topic()}));
-    let warnings = plan(&config, vec![api]).views(&Surroundings::default()).remove(0).warnings;
+    let warnings = plan(&config, vec![api]).views(&ExternalState::default()).remove(0).warnings;
     assert!(
         matches!(&warnings[..], [only] if only.contains("deletes the alarm `the-errors`")),
         "{warnings:?}"
@@ -253,7 +254,7 @@ fn one_verdict_has_all_refusals() {
     let stored = [(key("Net"), RecordReferences::of(&owner))];
     let verdict = judge(
         &plan,
-        &Surroundings { alarm: Some(Ok(AlarmProblem::Alarm("errors".into()))), ..among(&stored) },
+        &ExternalState { alarm: Some(Ok(AlarmProblem::Alarm("errors".into()))), ..among(&stored) },
     );
     let expected = {
         use Code::*;
@@ -268,17 +269,17 @@ fn one_verdict_has_all_refusals() {
     };
     assert_eq!(codes(&verdict), expected);
     assert_eq!(verdict.check().unwrap_err().code(), Code::TerminationProtected);
-    assert_eq!(plan.questions(Timing::Ahead).regions.len(), 1);
-    let questions = plan.questions(Timing::BeforeHandshake);
-    assert_eq!(questions.doomed.len(), 1);
-    assert_eq!(Questions { doomed: [].into(), ..questions }, Questions::default());
+    assert_eq!(plan.required_reads(Timing::Ahead).regions.len(), 1);
+    let required = plan.required_reads(Timing::BeforeHandshake);
+    assert_eq!(required.doomed.len(), 1);
+    assert_eq!(RequiredReads { doomed: [].into(), ..required }, RequiredReads::default());
 }
 
 #[test]
 fn a_run_does_not_pass_before_the_review_function_has_answered() {
     let config = deploy(reviewed(), &["Api"]);
     let plan = plan(&config, vec![stack("Api", &json!({}), &json!({"News": topic()}))]);
-    let verdict = judge(&plan, &Surroundings::default());
+    let verdict = judge(&plan, &ExternalState::default());
     assert_eq!(verdict.reviewer.as_deref(), Some("review"));
     assert!(verdict.check().is_err() && judge(&plan, &allowing()).check().is_ok());
 }
@@ -332,7 +333,7 @@ fn p34_data_is_lost_only_if_the_input_names_the_resource() {
         let config = deploy(refusing_loss(&[allowed]), &["Api"]);
         let deployed = json!({"Jobs": queue("a"), "News": topic(), "Stays": queue("b")});
         let plan = plan(&config, vec![stack("Api", &deployed, &json!({"Stays": queue("b")}))]);
-        judge(&plan, &Surroundings::default()).refusals.len()
+        judge(&plan, &ExternalState::default()).refusals.len()
     };
     assert_eq!(["Jobs", "Api.Jobs", "Dev/Api/Jobs", "Stays", "Web.Jobs"].map(refused), [0, 0, 0, 1, 1]);
 }
@@ -346,7 +347,7 @@ fn p34_an_update_is_tried_if_only_aws_knows_whether_it_replaces() {
         [true, false, false]
     );
     let config = deploy(refusing_loss(&[]), &["Api"]);
-    let view = json!(plan(&config, vec![api()]).views(&Surroundings::default())[0]);
+    let view = json!(plan(&config, vec![api()]).views(&ExternalState::default())[0]);
     assert_eq!(view["resources"][0]["refusesReplacement"], true);
 }
 
@@ -364,9 +365,9 @@ fn a_later_stack_is_planned_with_the_parameter_that_an_earlier_one_writes() {
             &json!({"Flag": parameter(value), "News": topic()}),
         );
         let config = deploy(reviewed(), &["Flags", "Api"]);
-        let mut foresight = Foresight::default();
-        foresight.learn(&mut plan(&config, vec![writer, reader]));
-        let lookups = foresight.lookups(&config, &key("Api"));
+        let mut feedback = PlanFeedback::default();
+        feedback.learn(&mut plan(&config, vec![writer, reader]));
+        let lookups = feedback.lookups(&config, &key("Api"));
         (lookups.has(&token), lookups.get(token.clone()))
     };
     assert_eq!(seen_by_reader(json!("on")), (true, Some(LookupResult::Text("on".into()))));
@@ -383,7 +384,7 @@ fn a_parameter_that_a_later_stack_looks_up_is_not_deleted() {
         let reader = stack_with("Api", record("Api", &json!({}), json!({})), &template, lookups);
         let writer = stack("Flags", &json!({"Flag": parameter("a")}), &wanted);
         let config = deploy(Guards::default(), &order);
-        codes(&judge(&plan(&config, vec![writer, reader]), &Surroundings::default()))
+        codes(&judge(&plan(&config, vec![writer, reader]), &ExternalState::default()))
     };
     let mut renamed = parameter("a");
     renamed["Properties"]["Name"] = json!("/other");
@@ -413,7 +414,7 @@ fn p36_a_version_that_stays_refuses_the_delete_of_what_it_has_read_also_from_ano
         live.recreate = recreate.to_vec();
         let stacks =
             vec![store(queue_name), stack("Api", &json!({"Fn": deployed}), &json!({"Fn": wanted})), live];
-        codes(&judge(&plan(&config, stacks), &Surroundings::default()))
+        codes(&judge(&plan(&config, stacks), &ExternalState::default()))
     };
     assert_eq!(refusals("new", &[]), [Code::StackHasActiveImportsError]);
     assert_eq!(refusals("new", &["Release".into()]), []);
@@ -433,8 +434,8 @@ fn p36_a_pinned_version_only_warns_of_a_delete_in_its_own_stack() {
     );
     let config = deploy(Guards::default(), &["Api"]);
     let plan = plan(&config, vec![api]);
-    assert_eq!(codes(&judge(&plan, &Surroundings::default())), []);
-    let warnings = plan.views(&Surroundings::default())[0].warnings.concat();
+    assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
+    let warnings = plan.views(&ExternalState::default())[0].warnings.concat();
     assert!(warnings.contains("the name of `Jobs`"), "{warnings}");
 }
 
@@ -466,7 +467,7 @@ fn g13_a_replaced_resource_waits_for_its_readers_in_the_run() {
     let config = deploy(Guards::default(), &["Store", "Front"]);
     let awaits = |queue_name| {
         let plan = plan(&config, vec![store(queue_name), front("the-orders")]);
-        let verdict = judge(&plan, &Surroundings::default());
+        let verdict = judge(&plan, &ExternalState::default());
         verdict.stacks.get("Store/us-east-1").is_some_and(|stack| stack.awaits_dependents)
     };
     assert!(awaits("new") && !awaits("old"));
@@ -483,7 +484,7 @@ fn g13_readers_outside_of_the_run_are_named_and_refuse_nothing() {
         let effects: Vec<_> =
             plan.views(&among(&stored))[0].readers.iter().map(|reader| reader.effect).collect();
         assert_eq!(verdict.stacks.values().flat_map(|stack| &stack.warnings).count(), effects.len());
-        assert_eq!(plan.questions(Timing::BeforeHandshake).all_records, !effects.is_empty());
+        assert_eq!(plan.required_reads(Timing::BeforeHandshake).all_records, !effects.is_empty());
         effects
     };
     let with_outputs = |outputs: Value| {
@@ -536,7 +537,7 @@ fn g14_a_reader_refuses_an_expiry_and_no_other_destroy() {
         let plan = destroy_plan(&config, &[("Store", &record)]);
         assert_eq!(codes(&judge(&plan, &among(&stored))), expected);
         assert_eq!(plan.views(&among(&stored))[0].readers[0].effect, ReaderEffect::Loses);
-        assert_eq!(plan.questions(Timing::BeforeHandshake).all_records, only_if_expired);
+        assert_eq!(plan.required_reads(Timing::BeforeHandshake).all_records, only_if_expired);
     }
 }
 
@@ -580,13 +581,13 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
         <[Record; 2]>::try_from(moved(&stacks).records().cloned().collect::<Vec<_>>()).unwrap();
 
     let alone = config(Task::Destroy(DestroyTask::default()), &["New"]);
-    let around = Surroundings { partners: [(key("Old"), old.clone())].into(), ..Surroundings::default() };
-    assert_eq!(codes(&judge(&destroy_plan(&alone, &[("New", &new)]), &around)), [Code::CannotMove]);
+    let external = ExternalState { partners: [(key("Old"), old.clone())].into(), ..ExternalState::default() };
+    assert_eq!(codes(&judge(&destroy_plan(&alone, &[("New", &new)]), &external)), [Code::CannotMove]);
 
     let both = config(Task::Destroy(DestroyTask::default()), &["Old", "New"]);
     let plan = destroy_plan(&both, &[("New", &new), ("Old", &old)]);
-    assert!(plan.questions(Timing::Ahead).partners.is_empty());
-    assert_eq!(codes(&judge(&plan, &Surroundings::default())), []);
+    assert!(plan.required_reads(Timing::Ahead).partners.is_empty());
+    assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let listed = ["Jobs".parse().unwrap()];
     let retained = crate::plan::Retained { listed: &listed, all: false };
     assert_eq!(taken_back(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
@@ -627,7 +628,8 @@ fn a_resource_is_not_replaced_under_its_export_to_another_region() {
     for (name, export, is_refused) in [("old", "/a", false), ("new", "/a", true), ("new", "/b", false)] {
         let deployed = resources("old", json!({"/a": "the-orders"}));
         let wanted = resources(name, json!({export: {"Ref": "Orders"}}));
-        let verdict = judge(&plan(&config, vec![stack("Api", &deployed, &wanted)]), &Surroundings::default());
+        let verdict =
+            judge(&plan(&config, vec![stack("Api", &deployed, &wanted)]), &ExternalState::default());
         assert_eq!(
             codes(&verdict),
             Vec::from_iter(is_refused.then_some(Code::StackHasActiveImportsError)),
@@ -644,7 +646,7 @@ fn a_retained_store_that_gives_way_to_an_empty_one_is_named() {
         let mut jobs = api.record.resource("Jobs").unwrap();
         jobs.set_deletion_policy(Some(crate::template::DeletionPolicy::Retain));
         api.record.put_resource("Jobs", jobs);
-        let verdict = judge(&plan(&config, vec![api]), &Surroundings::default());
+        let verdict = judge(&plan(&config, vec![api]), &ExternalState::default());
         let warnings = verdict.stacks.values().flat_map(|stack| &stack.warnings);
         assert_eq!(
             warnings.filter(|warning| warning.starts_with("`the-jobs` of `Jobs` stays in AWS")).count(),
@@ -670,7 +672,7 @@ fn a_new_stack_is_a_change_even_if_it_gets_no_resource() {
     let template = json!({"Resources": {"CDKMetadata": {"Type": "AWS::CDK::Metadata"}}});
     let views = |record: Record| {
         let api = stack_with("Api", record, &template, Lookups::default());
-        plan(&config, vec![api]).views(&Surroundings::default())
+        plan(&config, vec![api]).views(&ExternalState::default())
     };
 
     let first = views(Record::new(&key("Api")));

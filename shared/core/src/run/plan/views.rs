@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::snapshots::warnings_of;
-use super::{Action, Deployment, RunPlan, StackReason, Surroundings, Work};
+use super::{Action, Deployment, ExternalState, RunPlan, StackReason, Work};
 use crate::name::{RecordKey, Region};
 use crate::plan::denying;
 use crate::plan::show::{self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView};
@@ -21,18 +21,18 @@ impl Deployment {
 
     /// Returns the consumers of those exports as `Stack (region)`, by the names of the exports. An error is ignored here, because the
     /// verdict has it.
-    fn consumers(&self, around: &Surroundings<'_>) -> BTreeMap<String, Vec<String>> {
+    fn consumers(&self, external: &ExternalState<'_>) -> BTreeMap<String, Vec<String>> {
         let key = self.stack.key();
         let names = self.shown_exports();
         let mut found = BTreeMap::<String, Vec<String>>::new();
         if names.is_empty() {
             return found;
         }
-        let scanned = scan::consumers(key, Some(&names), around.records.iter().copied());
+        let scanned = scan::consumers(key, Some(&names), external.records.iter().copied());
         for consumer in scanned.unwrap_or_default().consumers {
             found.entry(consumer.export).or_default().push(consumer.key.to_string());
         }
-        for importer in around.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
+        for importer in external.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
             let name = format!("{} in CloudFormation", importer.key);
             found.entry(importer.export.clone()).or_default().push(name);
         }
@@ -42,7 +42,7 @@ impl Deployment {
 
 impl RunPlan<'_> {
     /// Returns a view of each stack, in their order.
-    pub fn views(&self, around: &Surroundings<'_>) -> Vec<StackView> {
+    pub fn views(&self, external: &ExternalState<'_>) -> Vec<StackView> {
         let mut known = KnownResources::default();
         let mut identifiers = Identifiers::default();
         let mut all_denying = BTreeSet::new();
@@ -53,16 +53,16 @@ impl RunPlan<'_> {
         for stack in &self.stacks {
             identifiers.add(stack.record(), &stack.paths);
         }
-        for (record, paths) in around.producers {
+        for (record, paths) in external.producers {
             identifiers.add(record, paths);
         }
         let known = Rc::new(known);
-        let edges = Edges::on_record(&around.records);
+        let edges = Edges::on_record(&external.records);
         let stranded = self.stranded_snapshots();
         let mut views = Vec::new();
         for stack in &self.stacks {
             let mut shown = match &stack.work {
-                Work::Deploy(deployment) => self.around_deployment(deployment, around),
+                Work::Deploy(deployment) => self.around_deployment(deployment, external),
                 Work::Destroy(destruction) => {
                     Around { account: Some(destruction.account.to_string()), ..Around::default() }
                 }
@@ -73,7 +73,7 @@ impl RunPlan<'_> {
             shown.goes_back = self.config.action() == Action::Rollback;
             shown.follows = stack.reason() == StackReason::Follower;
             shown.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
-            shown.readers = self.affected_readers(stack, around);
+            shown.readers = self.affected_readers(stack, external);
             if stack.reason().leaves() {
                 shown.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
             }
@@ -103,7 +103,7 @@ impl RunPlan<'_> {
         views
     }
 
-    fn around_deployment(&self, deployment: &Deployment, around: &Surroundings<'_>) -> Around {
+    fn around_deployment(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Around {
         let Deployment { stack, planned } = deployment;
         let key = stack.key();
         let changes_exports =
@@ -119,7 +119,7 @@ impl RunPlan<'_> {
                 .collect(),
             importers: if changes_exports { self.importers_in(&key.region) } else { BTreeMap::new() },
             unnamed_stage: stack.stack.inputs.config.unnamed_stage.clone(),
-            ..stack.around(planned, &deployment.consumers(around))
+            ..stack.around(planned, &deployment.consumers(external))
         }
     }
 

@@ -10,14 +10,14 @@ use crate::template::Lookups;
 
 /// What earlier plans of a run have found out about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Foresight {
+pub struct PlanFeedback {
     parameters: WrittenParameters,
     /// The followers that cannot follow although resources were to move in them, each with its warning. They are left out, so that
     /// their resources stay where they are.
     stranded: BTreeMap<RecordKey, Option<String>>,
 }
 
-impl Foresight {
+impl PlanFeedback {
     /// Returns the lookups with which a stack is planned.
     pub fn lookups(&self, config: &RunConfig, key: &RecordKey) -> Lookups {
         let lookups = config.early_lookups(key);
@@ -29,7 +29,7 @@ impl Foresight {
         self.stranded.contains_key(key)
     }
 
-    /// Completes a plan that was made with this foresight, and learns from it. Returns whether it has to be made again.
+    /// Completes a plan that was made with this feedback, and learns from it. Returns whether it has to be made again.
     pub fn learn(&mut self, plan: &mut RunPlan<'_>) -> bool {
         let before = self.clone();
         let stranded = plan.left_alone.iter().filter(|(key, _)| plan.moves.involve(key));

@@ -1,4 +1,4 @@
-//! What has to be known about the account to judge a plan. The core asks the questions, and the function fetches the answers.
+//! What has to be known about the account to judge a plan. The core says what has to be read, and the function reads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub enum Timing {
 
 /// What [`judge`](super::judge) and [`RunPlan::views`] need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Questions {
+pub struct RequiredReads {
     /// Whether the records of all regions are needed.
     pub all_records: bool,
     /// The regions whose records are needed otherwise.
@@ -47,9 +47,9 @@ pub struct Questions {
     pub predictions: bool,
 }
 
-/// The answers to the [`Questions`]. What was not asked for is empty.
+/// The results of the [`RequiredReads`]. What was not required is empty.
 #[derive(Default)]
-pub struct Surroundings<'s> {
+pub struct ExternalState<'s> {
     pub records: Vec<Extract<'s>>,
     pub locks: Vec<(&'s RecordKey, Result<&'s Lock, &'s Error>)>,
     pub importers: BTreeMap<RecordKey, Result<Scan>>,
@@ -69,28 +69,29 @@ pub struct Surroundings<'s> {
 }
 
 impl RunPlan<'_> {
-    pub fn questions(&self, timing: Timing) -> Questions {
+    pub fn required_reads(&self, timing: Timing) -> RequiredReads {
         let is_shown = self.is_dry_run() || self.guards.rules.function.is_some();
-        let mut questions = Questions { predictions: self.guards.stops_to_ask, ..Questions::default() };
+        let mut required =
+            RequiredReads { predictions: self.guards.stops_to_ask, ..RequiredReads::default() };
         for stack in &self.stacks {
             let key = stack.key();
-            questions.doomed.insert(key.clone(), stack.doomed());
+            required.doomed.insert(key.clone(), stack.doomed());
             if is_shown && stack.plan().has_steps() {
-                questions
+                required
                     .producers
                     .extend(stack.producers().into_iter().filter(|producer| !self.has(producer)));
             }
             match &stack.work {
                 Work::Deploy(deployment) => {
-                    questions.add_deployment(deployment, timing);
+                    required.add_deployment(deployment, timing);
                     if stack.reason().leaves() {
                         let partners = destinations(key, stack.record()).into_iter();
-                        questions.partners.extend(partners.filter(|partner| !self.has(partner)));
+                        required.partners.extend(partners.filter(|partner| !self.has(partner)));
                     }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
                     let shows_readers = (is_shown || self.guards.stops_to_ask)
                         && (stack.may_delete() || stack.reason().leaves());
-                    questions.all_records |= shows_consumers
+                    required.all_records |= shows_consumers
                         || shows_readers
                         || stack.disturbs_outputs()
                         || stack.may_strand_dependents();
@@ -98,23 +99,23 @@ impl RunPlan<'_> {
                 Work::Destroy(destruction) => {
                     let partners = former_stacks(key, stack.record()).into_iter();
                     let partners = partners.chain(destinations(key, stack.record()));
-                    questions.partners.extend(partners.filter(|partner| !self.has(partner)));
-                    questions.all_records |=
+                    required.partners.extend(partners.filter(|partner| !self.has(partner)));
+                    required.all_records |=
                         is_shown || self.config.action() == Action::Expire || self.guards.approved.is_some();
                     if timing == Timing::Ahead {
-                        questions.locks |= destruction.intent.takes_from_others();
+                        required.locks |= destruction.intent.takes_from_others();
                         let records = stack.records();
                         let exports = proxy::exports_of(records.iter().map(|(_, record)| *record));
-                        questions.proxied.insert(key.clone(), exports);
+                        required.proxied.insert(key.clone(), exports);
                     }
                 }
             }
         }
         // The locks are read for a scan for consumers, and that scan needs all records.
-        questions.all_records |= questions.locks;
-        questions.doomed.retain(|_, resources| !resources.is_empty());
-        questions.proxied.retain(|_, exports| !exports.is_empty());
-        questions
+        required.all_records |= required.locks;
+        required.doomed.retain(|_, resources| !resources.is_empty());
+        required.proxied.retain(|_, exports| !exports.is_empty());
+        required
     }
 }
 
@@ -132,7 +133,7 @@ impl StackPlan {
     }
 }
 
-impl Questions {
+impl RequiredReads {
     fn add_deployment(&mut self, deployment: &Deployment, timing: Timing) {
         let Deployment { stack, planned } = deployment;
         self.locks |= deployment.takes_from_others();
