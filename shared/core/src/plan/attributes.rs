@@ -8,7 +8,7 @@ use crate::resource_types::{decides_stream, facts, is_table_stream};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::ResourceState;
-use crate::template::Doubt;
+use crate::template::ChangeLikelihood;
 use crate::value::{MASK, Node, same};
 
 /// The endings of attributes that say where a resource is, or what it is called.
@@ -42,8 +42,8 @@ pub(super) struct Update {
     desired: Value,
     /// The properties that get another value.
     changed: Vec<String>,
-    /// The least doubt with which the desired properties count as unknown, unless they are certain.
-    doubt: Option<Doubt>,
+    /// How likely the desired properties are to change before the step, unless they are certain.
+    likelihood: Option<ChangeLikelihood>,
     pub changes_arn: bool,
 }
 
@@ -52,27 +52,31 @@ pub(super) struct Update {
 pub(super) enum Outlook {
     /// The attribute is part of the identity of the resource, or repeats a property that is certain to stay.
     Stays,
-    /// The attribute is unknown with this doubt. With less, it has the value on record.
-    Doubted(Doubt),
-    /// The attribute repeats a property, which gets this value unless it is doubted.
-    Becomes(Node, Doubt),
+    /// The attribute is this likely to change. Otherwise it has the value on record.
+    MayChange(ChangeLikelihood),
+    /// The attribute repeats a property, which gets this value unless that counts as unknown.
+    Becomes(Node, ChangeLikelihood),
 }
 
 impl Update {
-    /// `doubt` is the least one with which a value counts as unknown that the step was planned with.
-    pub fn of(step: &Step, doubt: Option<Doubt>) -> Option<Self> {
+    /// `likelihood` says how likely to change the least stable value is that the step was planned with.
+    pub fn of(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
         is_in_place.then(|| Self {
             desired: step.desired.clone(),
             changed: step.why.clone(),
-            doubt,
+            likelihood,
             changes_arn: changes_arn(step),
         })
     }
 
-    /// Returns the least doubt with which a value counts as unknown that every change renews, such as a version.
-    pub fn of_any_change(&self) -> Doubt {
-        if self.changed.is_empty() { self.doubt.unwrap_or(Doubt::Remote) } else { Doubt::Likely }
+    /// Returns how likely a value is to change that every update renews, such as a version.
+    pub fn of_any_change(&self) -> ChangeLikelihood {
+        if self.changed.is_empty() {
+            self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
+        } else {
+            ChangeLikelihood::OnUpdate
+        }
     }
 
     pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
@@ -85,14 +89,14 @@ impl Update {
             && value.is_some()
             && !self.changed.iter().any(|property| decides_stream(property))
         {
-            return Outlook::Doubted(self.doubt.unwrap_or(Doubt::Remote));
+            return Outlook::MayChange(self.likelihood.unwrap_or(ChangeLikelihood::Unexpected));
         }
         let is_unpredictable = schema::is_custom(type_name)
             || is_table_stream(type_name, name)
             || facts(type_name).versions.contains(&name)
             || self.changes_arn && text.starts_with("arn:");
         if is_unpredictable {
-            return Outlook::Doubted(self.of_any_change());
+            return Outlook::MayChange(self.of_any_change());
         }
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
             return Outlook::Stays;
@@ -100,12 +104,13 @@ impl Update {
         if before.get(name).is_some_and(|property| value.is_none_or(|value| same(value, property))) {
             return match self.desired.get(name) {
                 _ if self.changed.iter().all(|changed| changed != name) => {
-                    self.doubt.map_or(Outlook::Stays, Outlook::Doubted)
+                    self.likelihood.map_or(Outlook::Stays, Outlook::MayChange)
                 }
-                Some(desired) if is_plain(desired) => {
-                    Outlook::Becomes(Node::literal(desired), self.doubt.unwrap_or(Doubt::Remote))
-                }
-                _ => Outlook::Doubted(Doubt::Likely),
+                Some(desired) if is_plain(desired) => Outlook::Becomes(
+                    Node::literal(desired),
+                    self.likelihood.unwrap_or(ChangeLikelihood::Unexpected),
+                ),
+                _ => Outlook::MayChange(ChangeLikelihood::OnUpdate),
             };
         }
         let last = name.rsplit('.').next().unwrap_or(name);
@@ -117,7 +122,7 @@ impl Update {
         let is_locator = LOCATORS.iter().any(|ending| last.ends_with(ending))
             && !VOLATILE.iter().any(|word| name.contains(word));
         let stays = is_locator && !self.changed.iter().any(is_made_from);
-        Outlook::Doubted(if stays { Doubt::Remote } else { self.of_any_change() })
+        Outlook::MayChange(if stays { ChangeLikelihood::Unexpected } else { self.of_any_change() })
     }
 }
 
@@ -127,14 +132,14 @@ pub(super) struct Creation {
     type_name: String,
     /// The desired properties. Unknown parts are replaced by their reason in parentheses.
     desired: Value,
-    /// The least doubt with which the desired properties count as unknown, unless they are certain.
-    pub doubt: Option<Doubt>,
+    /// How likely the desired properties are to change before the step, unless they are certain.
+    pub likelihood: Option<ChangeLikelihood>,
 }
 
 impl Creation {
-    pub fn of(step: &Step, doubt: Option<Doubt>) -> Option<Self> {
+    pub fn of(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         let is_new = matches!(step.operation, Operation::Create | Operation::Replace);
-        is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), doubt })
+        is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
     }
 
     /// Returns the value of an attribute that repeats a property. Names and versions stay unknown, because AWS may rewrite them.
@@ -190,9 +195,9 @@ fn is_identity(type_name: &str, attribute: &str) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::Outlook::{Becomes, Doubted, Stays};
+    use super::Outlook::{Becomes, MayChange, Stays};
     use super::*;
-    use crate::template::Doubt::{Likely, Possible, Remote};
+    use crate::template::ChangeLikelihood::{OnReplacement, OnUpdate, Unexpected};
 
     #[test]
     fn e47_an_attribute_stays_or_follows_a_property_or_is_unknown() {
@@ -202,29 +207,35 @@ mod tests {
         let attributes = json!({"Endpoint": {"Address": "db.example", "Port": "5432"}, "PublicIp": "192.0.2.1", "Answer": "x", "StreamArn": "s"});
         let described = Some(("Description", "b"));
         let table = [
-            ("AWS::SQS::Queue", "Arn", described, Remote, Stays),
-            ("AWS::EC2::VPC", "DefaultSecurityGroup", described, Remote, Stays),
-            (parameter, "Value", described, Remote, Doubted(Remote)),
-            (parameter, "Value", None, Likely, Doubted(Likely)),
-            (parameter, "Value", Some(("Value", "two")), Remote, Becomes(Node::text("two"), Remote)),
-            (parameter, "Value", Some(("Value", "(known after `Queue`)")), Remote, Doubted(Likely)),
-            (parameter, "Value", Some(("Value", "{{resolve:ssm-secure:/p}}")), Remote, Doubted(Likely)),
-            (database, "Endpoint.Address", Some(("Port", "5433")), Remote, Doubted(Remote)),
-            (database, "Endpoint.Port", described, Remote, Doubted(Remote)),
-            (database, "Endpoint.Port", Some(("Port", "5433")), Remote, Doubted(Likely)),
-            ("AWS::EC2::Instance", "PublicIp", described, Remote, Doubted(Likely)),
-            ("AWS::DynamoDB::Table", "StreamArn", described, Remote, Doubted(Remote)),
+            ("AWS::SQS::Queue", "Arn", described, Unexpected, Stays),
+            ("AWS::EC2::VPC", "DefaultSecurityGroup", described, Unexpected, Stays),
+            (parameter, "Value", described, Unexpected, MayChange(Unexpected)),
+            (parameter, "Value", None, OnUpdate, MayChange(OnUpdate)),
+            (parameter, "Value", Some(("Value", "two")), Unexpected, Becomes(Node::text("two"), Unexpected)),
+            (parameter, "Value", Some(("Value", "(known after `Queue`)")), Unexpected, MayChange(OnUpdate)),
+            (
+                parameter,
+                "Value",
+                Some(("Value", "{{resolve:ssm-secure:/p}}")),
+                Unexpected,
+                MayChange(OnUpdate),
+            ),
+            (database, "Endpoint.Address", Some(("Port", "5433")), Unexpected, MayChange(Unexpected)),
+            (database, "Endpoint.Port", described, Unexpected, MayChange(Unexpected)),
+            (database, "Endpoint.Port", Some(("Port", "5433")), Unexpected, MayChange(OnUpdate)),
+            ("AWS::EC2::Instance", "PublicIp", described, Unexpected, MayChange(OnUpdate)),
+            ("AWS::DynamoDB::Table", "StreamArn", described, Unexpected, MayChange(Unexpected)),
             (
                 "AWS::DynamoDB::Table",
                 "StreamArn",
                 Some(("StreamSpecification", "b")),
-                Remote,
-                Doubted(Likely),
+                Unexpected,
+                MayChange(OnUpdate),
             ),
-            ("Custom::Any", "Answer", described, Remote, Doubted(Likely)),
-            ("Custom::Any", "Answer", None, Possible, Doubted(Possible)),
+            ("Custom::Any", "Answer", described, Unexpected, MayChange(OnUpdate)),
+            ("Custom::Any", "Answer", None, OnReplacement, MayChange(OnReplacement)),
         ];
-        for (type_name, name, change, doubt, expected) in table {
+        for (type_name, name, change, likelihood, expected) in table {
             let mut state = ResourceState::new(type_name, "id");
             let mut desired = before.clone();
             state.set_properties(before.clone());
@@ -234,8 +245,8 @@ mod tests {
                 desired[property] = json!(value);
                 changed.push(property.to_owned());
             }
-            let found =
-                Update { desired, changed, doubt: Some(doubt), changes_arn: false }.attribute(&state, name);
+            let found = Update { desired, changed, likelihood: Some(likelihood), changes_arn: false }
+                .attribute(&state, name);
             assert_eq!(found, expected, "{type_name}.{name} after {change:?}");
         }
     }
@@ -247,7 +258,7 @@ mod tests {
         let desired = json!({"Value": "one", "Description": "b"});
         let changed = vec!["Description".to_owned()];
         assert_eq!(
-            Update { desired, changed, doubt: None, changes_arn: false }.attribute(&state, "Value"),
+            Update { desired, changed, likelihood: None, changes_arn: false }.attribute(&state, "Value"),
             Stays
         );
     }
@@ -266,7 +277,7 @@ mod tests {
         ];
         for (type_name, name, value, is_known) in table {
             let creation =
-                Creation { type_name: type_name.into(), desired: json!({ name: value }), doubt: None };
+                Creation { type_name: type_name.into(), desired: json!({ name: value }), likelihood: None };
             assert_eq!(creation.attribute(name), is_known.then(|| Node::text(value)), "{type_name}.{name}");
             assert_eq!(creation.attribute("Arn"), None);
         }

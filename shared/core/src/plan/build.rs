@@ -30,7 +30,7 @@ use crate::schema;
 use crate::services;
 use crate::state::tree::{is_inside, parts};
 use crate::state::{Record, Remnant, ResourceState};
-use crate::template::{Doubt, Imports, Resource, StackTree, Template, ValueSources};
+use crate::template::{ChangeLikelihood, Imports, Resource, StackTree, Template, ValueSources};
 use crate::value::{Node, Reason};
 
 /// Plans a stack together with its nested stacks, as one graph and one list of steps. `record` has the resource states
@@ -82,7 +82,7 @@ pub fn build_restoring(
     let key = &tree.stack("")?.key;
     let mut applies: Vec<Step> = Vec::new();
     let mut unchanged = 0;
-    let mut doubts = BTreeMap::new();
+    let mut change_likelihoods = BTreeMap::new();
     let mut errors = Vec::new();
     let mut warnings = Vec::new();
     for id in &order {
@@ -103,7 +103,8 @@ pub fn build_restoring(
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
                 planned_values.note(&step, planned_values.met.get());
-                doubts.extend(planned_values.met.get().map(|doubt| (id.clone(), doubt)));
+                change_likelihoods
+                    .extend(planned_values.met.get().map(|likelihood| (id.clone(), likelihood)));
                 warnings.extend(warning_of_type(&step));
                 warnings.extend(super::update_route::warnings(&step));
                 warnings.extend(super::rotation::warning_about_new_value(&step));
@@ -145,7 +146,7 @@ pub fn build_restoring(
         applies,
         deletes,
         unchanged,
-        doubts,
+        change_likelihoods,
         lookups: tree.lookups().into(),
         moved: record.arrivals().map(str::to_owned).collect(),
         ..Plan::new(key)
@@ -292,7 +293,9 @@ impl Planner<'_> {
                 let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(state);
                 let at_worst = || {
                     let evaluate = || self.tree.properties(id, self.known());
-                    let Ok(worst) = self.planned_values.doubting(Doubt::Remote, evaluate) else {
+                    let Ok(worst) =
+                        self.planned_values.with_unknown_up_to(ChangeLikelihood::Unexpected, evaluate)
+                    else {
                         return true;
                     };
                     let mut worst = with_stack_tags(schema, worst.into_preview(), &tags);

@@ -89,7 +89,7 @@ use crate::references::dependents::UntracedValue;
 use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
 use crate::state::{PendingDelete, Provenances, Record, ResourceState, RetiredExports};
-use crate::template::{BoundParameters, DeletionPolicy, Doubt, LookupResults};
+use crate::template::{BoundParameters, ChangeLikelihood, DeletionPolicy, LookupResults};
 
 /// What [`Step::why`] says of a replacement that the input has asked for.
 const FORCED: &str = "--recreate";
@@ -233,8 +233,8 @@ pub struct Plan {
     pub deletes: Vec<Step>,
     /// The number of resources that stay as they are.
     pub unchanged: usize,
-    /// For each step that was planned with values which may still change, the least doubt that covers one. It is not stored.
-    pub doubts: BTreeMap<String, Doubt>,
+    /// For each step that was planned with values which may still change, how likely the least stable one is to. It is not stored.
+    pub change_likelihoods: BTreeMap<String, ChangeLikelihood>,
     /// What the stack reads from other stacks, with the values.
     pub imports: Imported,
     /// The facts about the account that were looked up.
@@ -282,7 +282,7 @@ impl Plan {
             applies: Vec::new(),
             deletes: Vec::new(),
             unchanged: 0,
-            doubts: BTreeMap::new(),
+            change_likelihoods: BTreeMap::new(),
             imports: Imported::default(),
             lookups: LookupResults::default(),
             publishes: false,

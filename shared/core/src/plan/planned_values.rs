@@ -11,7 +11,7 @@ use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::Record;
 use crate::template::cloudformation_only::APPLICATION;
-use crate::template::{Doubt, Imports, OutputRead, Resources};
+use crate::template::{ChangeLikelihood, Imports, OutputRead, Resources};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// What is known of a resource after its step.
@@ -32,10 +32,10 @@ pub struct PlannedResources<'a> {
     planned_changes: RefCell<HashMap<String, PlannedChange>>,
     updates: RefCell<HashMap<String, Update>>,
     creations: RefCell<HashMap<String, Creation>>,
-    /// The least doubt with which a value that the evaluation has used counts as unknown.
-    pub(super) met: Cell<Option<Doubt>>,
-    /// The doubt of the evaluation. Without one, all values that may change count as unchanged.
-    doubt: Cell<Option<Doubt>>,
+    /// How likely to change the least stable value is that the evaluation has used.
+    pub(super) met: Cell<Option<ChangeLikelihood>>,
+    /// Values that are at least this likely to change count as unknown. Without it, all count as unchanged.
+    likelihood: Cell<Option<ChangeLikelihood>>,
 }
 
 impl<'a> PlannedResources<'a> {
@@ -46,7 +46,7 @@ impl<'a> PlannedResources<'a> {
             updates: RefCell::default(),
             creations: RefCell::default(),
             met: Cell::default(),
-            doubt: Cell::default(),
+            likelihood: Cell::default(),
         }
     }
 
@@ -54,17 +54,17 @@ impl<'a> PlannedResources<'a> {
     pub fn new(record: &'a Record, plan: &Plan) -> Self {
         let this = Self::nothing(record);
         for step in &plan.applies {
-            this.note(step, plan.doubts.get(&step.id).copied());
+            this.note(step, plan.change_likelihoods.get(&step.id).copied());
         }
         this
     }
 
-    /// `doubt` is the least one with which a value counts as unknown that the step was planned with.
-    pub(super) fn note(&self, step: &Step, doubt: Option<Doubt>) {
+    /// Notes what a step does. `likelihood` says how likely to change the least stable value is that it was planned with.
+    pub(super) fn note(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         self.creations
             .borrow_mut()
-            .extend(Creation::of(step, doubt).map(|creation| (step.logical_id.clone(), creation)));
-        let update = Update::of(step, doubt);
+            .extend(Creation::of(step, likelihood).map(|creation| (step.logical_id.clone(), creation)));
+        let update = Update::of(step, likelihood);
         let planned_change = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
             _ if step.may_replace || update.as_ref().is_some_and(|update| update.changes_arn) => {
@@ -81,11 +81,15 @@ impl<'a> PlannedResources<'a> {
         self.planned_changes.borrow().get(logical_id).copied().unwrap_or(PlannedChange::Stays)
     }
 
-    /// Evaluates something as if every value that this doubt covers did change.
-    pub(crate) fn doubting<T>(&self, doubt: Doubt, evaluate: impl FnOnce() -> T) -> T {
-        self.doubt.set(Some(doubt));
+    /// Evaluates something as if every value did change that is at least this likely to.
+    pub(crate) fn with_unknown_up_to<T>(
+        &self,
+        likelihood: ChangeLikelihood,
+        evaluate: impl FnOnce() -> T,
+    ) -> T {
+        self.likelihood.set(Some(likelihood));
         let evaluated = evaluate();
-        self.doubt.set(None);
+        self.likelihood.set(None);
         evaluated
     }
 
@@ -99,21 +103,21 @@ impl<'a> PlannedResources<'a> {
         let creations = self.creations.borrow();
         let creation = creations.get(logical_id)?;
         let value = creation.attribute(name)?;
-        (!self.is_unknown(creation.doubt)).then_some(value)
+        (!self.is_unknown(creation.likelihood)).then_some(value)
     }
 
-    /// Notes that the evaluation uses a value which is unknown from a doubt on, and returns whether it counts as unknown.
-    fn is_unknown(&self, from: impl IntoIterator<Item = Doubt>) -> bool {
+    /// Notes that the evaluation uses a value which may change, and returns whether that counts as unknown.
+    fn is_unknown(&self, from: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
         let Some(from) = from.into_iter().min() else { return false };
         self.met.set(Some(self.met.get().map_or(from, |met| met.min(from))));
-        self.doubt.get() >= Some(from)
+        self.likelihood.get() >= Some(from)
     }
 }
 
 impl PlannedChange {
-    /// Returns the least doubt with which even the identity of the resource counts as unknown.
-    fn doubt(self) -> Option<Doubt> {
-        (self == Self::MayBeReplaced).then_some(Doubt::Possible)
+    /// Returns how likely even the identity of the resource is to change.
+    fn likelihood(self) -> Option<ChangeLikelihood> {
+        (self == Self::MayBeReplaced).then_some(ChangeLikelihood::OnReplacement)
     }
 }
 
@@ -132,9 +136,9 @@ impl Resources for PlannedResources<'_> {
             // An update may give a policy another name.
             is_version
                 .then(|| update.of_any_change())
-                .or(schema::is_expanded(type_name).then_some(Doubt::Remote))
+                .or(schema::is_expanded(type_name).then_some(ChangeLikelihood::Unexpected))
         });
-        if self.is_unknown(in_place.into_iter().chain(planned_change.doubt())) {
+        if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
             return pending(logical_id, None);
         }
         reference(state)
@@ -155,16 +159,16 @@ impl Resources for PlannedResources<'_> {
                 && may_come_with_update(state.resource_type(), name, &lacks)
         };
         if known.is_err() && (may_come() || can_be_read(state, name)) {
-            self.is_unknown([Doubt::Likely]);
+            self.is_unknown([ChangeLikelihood::OnUpdate]);
             return Ok(pending(logical_id, Some(name)));
         }
         let outlook = self.updates.borrow().get(logical_id).map(|update| update.attribute(state, name));
         let (known, in_place) = match outlook {
-            Some(Outlook::Becomes(value, doubt)) => (Ok(value), Some(doubt)),
-            Some(Outlook::Doubted(doubt)) => (known, Some(doubt)),
+            Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
+            Some(Outlook::MayChange(likelihood)) => (known, Some(likelihood)),
             Some(Outlook::Stays) | None => (known, None),
         };
-        if self.is_unknown(in_place.into_iter().chain(planned_change.doubt())) {
+        if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
             return Ok(pending(logical_id, Some(name)));
         }
         known
@@ -177,8 +181,8 @@ struct PlannedImports<'a> {
 }
 
 impl PlannedImports<'_> {
-    fn foreseen(&self, value: Node, doubt: Option<Doubt>) -> Node {
-        if !self.resources.is_unknown(doubt) {
+    fn foreseen(&self, value: Node, likelihood: Option<ChangeLikelihood>) -> Node {
+        if !self.resources.is_unknown(likelihood) {
             return value;
         }
         let mut text = Text::default();
@@ -189,11 +193,11 @@ impl PlannedImports<'_> {
 
 impl Imports for PlannedImports<'_> {
     fn import(&self, export: &str) -> Result<Node> {
-        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_doubt(export)))
+        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_change_likelihood(export)))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
-        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_doubt(read)))
+        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_change_likelihood(read)))
     }
 }
 

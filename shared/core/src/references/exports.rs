@@ -16,7 +16,7 @@ use super::removed::RemovedResources;
 use crate::error::{Code, Error, Result};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record, tree};
-use crate::template::{Doubt, OutputValue};
+use crate::template::{ChangeLikelihood, OutputValue};
 use crate::value::{Node, same};
 
 /// What a template publishes. Some values may not be known yet.
@@ -26,8 +26,8 @@ pub struct OutputEntries {
     pub entries: IndexMap<String, OutputEntry>,
     /// One warning for each export name that is skipped.
     pub warnings: Vec<String>,
-    /// The keys whose values are those of now, although a step may change them, each with the least doubt that covers it.
-    pub may_change: BTreeMap<String, Doubt>,
+    /// The keys whose values are those of now, although a step may change them, each with how likely that is.
+    pub may_change: BTreeMap<String, ChangeLikelihood>,
 }
 
 /// What is published under one key of `outputs`.
@@ -111,12 +111,12 @@ pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
 }
 
 impl OutputEntries {
-    /// Returns the keys that have a value here, and none in a listing that was made with a doubt.
-    pub fn unknown_in<'r>(&'r self, doubting: &'r Self) -> impl Iterator<Item = &'r String> {
+    /// Returns the keys that have a value here, and none in a listing in which values that may change count as unknown.
+    pub fn unknown_in<'r>(&'r self, with_unknown: &'r Self) -> impl Iterator<Item = &'r String> {
         let is_known = |listing: &Self, key: &str| {
             listing.entries.get(key).is_some_and(|entry| entry.value.stored().is_ok())
         };
-        self.entries.keys().filter(move |key| is_known(self, key) && !is_known(doubting, key))
+        self.entries.keys().filter(move |key| is_known(self, key) && !is_known(with_unknown, key))
     }
 
     /// Returns a value as a plan shows it.
@@ -316,8 +316,8 @@ pub fn difference(
             let replaced = if origins::find(origins, name, value).is_none() { replaced } else { None };
             let replaced = if same { None } else { replaced };
             let Some(id) = replaced else {
-                let is_doubted = now.may_change.get(name) == Some(&Doubt::Likely);
-                difference.changed.extend((!same || is_doubted).then(|| name.clone()));
+                let is_likely_to_change = now.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
+                difference.changed.extend((!same || is_likely_to_change).then(|| name.clone()));
                 continue;
             };
             Why::Names(id.clone())

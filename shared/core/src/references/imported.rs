@@ -13,7 +13,7 @@ use super::resolve::FoundValue;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, Region, RoleArn, StackName};
 use crate::state::{CfnImport, CfnOutputRead, Dependency, Import, Provenance, Record};
-use crate::template::{self, Doubt, Imports, OutputRead};
+use crate::template::{self, ChangeLikelihood, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
 
 /// The exports and outputs that a stack reads from other stacks, with their values and producers.
@@ -34,7 +34,7 @@ pub struct Imported {
     pub later_exports: BTreeMap<String, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
     /// The exports and outputs, with their producers, that have a value now and may have another after the producer's deploy.
-    pub may_change: BTreeMap<(RecordKey, String), Doubt>,
+    pub may_change: BTreeMap<(RecordKey, String), ChangeLikelihood>,
     /// Those of the exports that only stacks may import which do so already.
     pub retired: BTreeSet<String>,
     /// The stacks whose outputs were read, and that expire.
@@ -75,11 +75,11 @@ impl Imports for Imported {
         }
     }
 
-    fn export_doubt(&self, export: &str) -> Option<Doubt> {
+    fn export_change_likelihood(&self, export: &str) -> Option<ChangeLikelihood> {
         self.may_change.get(&(self.exports.get(export)?.producer.clone(), export.to_owned())).copied()
     }
 
-    fn output_doubt(&self, read: &OutputRead) -> Option<Doubt> {
+    fn output_change_likelihood(&self, read: &OutputRead) -> Option<ChangeLikelihood> {
         self.may_change.get(&(read.source.clone(), read.output.clone())).copied()
     }
 }

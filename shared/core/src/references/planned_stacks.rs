@@ -13,7 +13,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record};
-use crate::template::Doubt;
+use crate::template::ChangeLikelihood;
 
 /// The stacks of a deploy, in the order in which they are planned.
 #[derive(Clone, Debug, Default)]
@@ -164,12 +164,15 @@ impl PlannedStacks {
     }
 
     /// Returns the exports and outputs whose values may turn out to be others than the predicted ones, with their producers.
-    pub fn may_change(&self) -> BTreeMap<(RecordKey, String), Doubt> {
+    pub fn may_change(&self) -> BTreeMap<(RecordKey, String), ChangeLikelihood> {
         let mut all = BTreeMap::new();
         for member in &self.stacks {
             if let Planned::Listing(listing) = &member.plan {
-                let doubts = listing.may_change.iter();
-                all.extend(doubts.map(|(name, doubt)| ((member.key.clone(), name.clone()), *doubt)));
+                let change_likelihoods = listing.may_change.iter();
+                all.extend(
+                    change_likelihoods
+                        .map(|(name, likelihood)| ((member.key.clone(), name.clone()), *likelihood)),
+                );
             }
         }
         all

@@ -62,7 +62,7 @@ pub use lookups::{Lookup, LookupResult, LookupResults, Lookups};
 pub use outputs::{OutputValue, exported_resources, outputs};
 pub use parameters::{Parameter, ParameterType};
 pub(crate) use parse::parse_document;
-pub use reads::{Doubt, Imports, NoImports, OutputRead, Reads, reads};
+pub use reads::{ChangeLikelihood, Imports, NoImports, OutputRead, Reads, reads};
 pub use rules::TAGS;
 use serde_json::{Map, Value};
 pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};

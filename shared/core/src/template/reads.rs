@@ -47,15 +47,16 @@ impl fmt::Display for OutputRead {
     }
 }
 
-/// Which of the values that a run may change count as unknown (requirement E47). Each doubt covers those before it.
+/// How likely a run is to change a value, the likeliest first (requirement E47). An evaluation treats the values up to one of these
+/// as unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Doubt {
+pub enum ChangeLikelihood {
     /// What an update in place may well change, such as the response of a custom resource.
-    Likely,
+    OnUpdate,
     /// What changes only if an update turns out to be a replacement.
-    Possible,
+    OnReplacement,
     /// What is expected to stay, such as the address of a database.
-    Remote,
+    Unexpected,
 }
 
 /// Provides values of other stacks. Callers implement it with the records that they have read.
@@ -69,13 +70,13 @@ pub trait Imports {
     /// Returns the value of an output.
     fn output(&self, read: &OutputRead) -> Result<Node>;
 
-    /// Returns the least doubt with which an export counts as unknown, if an earlier stack of the run may still change it.
-    fn export_doubt(&self, _export: &str) -> Option<Doubt> {
+    /// Returns how likely an earlier stack of this run is to change the export, or `None` if it cannot.
+    fn export_change_likelihood(&self, _export: &str) -> Option<ChangeLikelihood> {
         None
     }
 
     /// Returns the same for an output.
-    fn output_doubt(&self, _read: &OutputRead) -> Option<Doubt> {
+    fn output_change_likelihood(&self, _read: &OutputRead) -> Option<ChangeLikelihood> {
         None
     }
 }

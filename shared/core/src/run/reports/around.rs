@@ -13,7 +13,7 @@ use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::schema;
 use crate::state::tree::{id, key_of};
 use crate::state::{AppMembership, Record};
-use crate::template::{Doubt, ValueSources};
+use crate::template::{ChangeLikelihood, ValueSources};
 use crate::text::format_time;
 use crate::value::Node;
 
@@ -153,9 +153,13 @@ impl UnplannedStack {
         let resources = PlannedResources::new(&self.record, plan);
         let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let evaluate = |step: &plan::Step| {
-            plan.doubts.get(&step.id).filter(|doubt| **doubt <= Doubt::Possible)?;
-            let mut worst =
-                resources.doubting(Doubt::Possible, || tree.properties(&step.id, known)).ok()?.into_preview();
+            plan.change_likelihoods
+                .get(&step.id)
+                .filter(|likelihood| **likelihood <= ChangeLikelihood::OnReplacement)?;
+            let mut worst = resources
+                .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(&step.id, known))
+                .ok()?
+                .into_preview();
             schema::coerce(&schema::lookup(&step.type_name).unwrap_or_default(), &mut worst);
             Some((step.id.clone(), worst))
         };
@@ -168,9 +172,11 @@ impl UnplannedStack {
         let resources = PlannedResources::new(&self.record, plan);
         let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let of_step = |step: &plan::Step| {
-            let expected_to_stay = *plan.doubts.get(&step.id)? == Doubt::Remote;
-            let worst =
-                resources.doubting(Doubt::Remote, || tree.properties(&step.id, known)).ok()?.into_preview();
+            let expected_to_stay = *plan.change_likelihoods.get(&step.id)? == ChangeLikelihood::Unexpected;
+            let worst = resources
+                .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, known))
+                .ok()?
+                .into_preview();
             // What is unknown in any case is shown among the changed properties.
             let uncertain = &unknown_values(&worst) - &unknown_values(&step.desired);
             let names: Vec<String> = uncertain.into_iter().map(str::to_owned).collect();
@@ -186,8 +192,9 @@ impl UnplannedStack {
         let tree = self.tree().ok()?;
         let resources = PlannedResources::new(&self.record, plan);
         let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
-        let Node::Map(properties) =
-            resources.doubting(Doubt::Possible, || tree.properties(id, known)).ok()?
+        let Node::Map(properties) = resources
+            .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(id, known))
+            .ok()?
         else {
             return None;
         };

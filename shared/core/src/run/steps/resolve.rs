@@ -34,8 +34,8 @@ use crate::state::tree::{NESTED, id, is_inside, key_of, parts};
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{
-    self, BoundParameters, Doubt, Imports, LookupResults, OutputRead, Reads, Resources, StackTree, Template,
-    ValueSources,
+    self, BoundParameters, ChangeLikelihood, Imports, LookupResults, OutputRead, Reads, Resources, StackTree,
+    Template, ValueSources,
 };
 use crate::value::{Node, Piece, Reason, Text};
 
@@ -164,7 +164,7 @@ impl PlanDocument {
             applies: self.applies,
             deletes: self.deletes,
             unchanged: self.unchanged,
-            doubts: BTreeMap::new(),
+            change_likelihoods: BTreeMap::new(),
             imports: self.imports,
             lookups: self.lookups,
             publishes: self.publishes,
@@ -537,8 +537,9 @@ impl UnplannedStack {
             let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
             for (path, stack) in tree.stacks() {
                 let mut listing = exports::listing(&tree.outputs(path, known)?);
-                let mut certain =
-                    find_doubts(&mut listing, |doubt| foreseen.doubting(doubt, || tree.outputs(path, known)));
+                let mut certain = find_changing_outputs(&mut listing, |likelihood| {
+                    foreseen.with_unknown_up_to(likelihood, || tree.outputs(path, known))
+                });
                 // A retired export that returns may have the same value, and name other resources.
                 certain.retain(|name| !retired.contains_key(name));
                 let of = |template: &Template| {
@@ -655,23 +656,25 @@ fn note_moving_exports(parts: &mut IndexMap<String, StackChanges>) {
     }
 }
 
-/// Notes in a listing which values may change, and returns the keys of those that are known with every doubt. If the outputs cannot
-/// be evaluated with a doubt, it covers all of them.
-fn find_doubts(
+/// Notes in a listing which values may change, and returns the keys of those that cannot. If the outputs cannot be evaluated
+/// without some values, all of them count as depending on these.
+fn find_changing_outputs(
     listing: &mut OutputEntries,
-    evaluate: impl Fn(Doubt) -> Result<IndexMap<String, template::OutputValue>>,
+    evaluate: impl Fn(ChangeLikelihood) -> Result<IndexMap<String, template::OutputValue>>,
 ) -> BTreeSet<String> {
     let known = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
     let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
-    for doubt in [Doubt::Remote, Doubt::Possible, Doubt::Likely] {
-        let doubting = evaluate(doubt).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
-        let unknown: Vec<String> = listing.unknown_in(&doubting).cloned().collect();
+    for likelihood in
+        [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
+    {
+        let with_unknown = evaluate(likelihood).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
+        let unknown: Vec<String> = listing.unknown_in(&with_unknown).cloned().collect();
         if unknown.is_empty() {
             break;
         }
         certain.retain(|key| !unknown.contains(key));
-        if doubt != Doubt::Remote {
-            listing.may_change.extend(unknown.into_iter().map(|key| (key, doubt)));
+        if likelihood != ChangeLikelihood::Unexpected {
+            listing.may_change.extend(unknown.into_iter().map(|key| (key, likelihood)));
         }
     }
     certain
@@ -729,9 +732,9 @@ impl StackChanges {
         Self { listing, difference, reads, certain: BTreeSet::new() }
     }
 
-    /// `undoubted` are the outputs and exports that are known with every doubt.
-    fn set_certain(&mut self, undoubted: BTreeSet<String>, plan: &Plan) {
-        self.certain = undoubted;
+    /// `certain` are the outputs and exports that no step can change.
+    fn set_certain(&mut self, certain: BTreeSet<String>, plan: &Plan) {
+        self.certain = certain;
         let lost = self.difference.lost();
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
         // An export that comes from another stack may have the same value, and name other resources.
