@@ -70,12 +70,12 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     };
     match response {
         Ok(response) => respond(&response),
-        Err(error) => Err(with_way_back(error, &invocation, &stacks).await),
+        Err(error) => Err(add_undo_hint(error, &invocation, &stacks).await),
     }
 }
 
 /// Adds to an error how to undo the adoption of the stacks that CloudFormation has not given up yet.
-async fn with_way_back(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
+async fn add_undo_hint(error: Error, invocation: &Invocation, stacks: &[StackTreeIds]) -> Error {
     let mut unfinished = Vec::new();
     for stack in stacks {
         let Some(name) = stack.ids.first().map(|id| stack_name(id)) else { continue };
@@ -87,8 +87,8 @@ async fn with_way_back(error: Error, invocation: &Invocation, stacks: &[StackTre
     if unfinished.is_empty() {
         return error;
     }
-    let way_on = error.hint_text().unwrap_or("start the adoption again").to_owned();
-    error.hint(format!("{way_on}; {}", how_to_undo(&unfinished.join(" "), stack.region.as_str())))
+    let retry_hint = error.hint_text().unwrap_or("start the adoption again").to_owned();
+    error.hint(format!("{retry_hint}; {}", how_to_undo(&unfinished.join(" "), stack.region.as_str())))
 }
 
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {

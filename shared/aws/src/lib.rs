@@ -38,7 +38,7 @@ pub struct Aws {
     pub services: Option<Rc<providers::service_apis::ServiceApis>>,
     pub executions: clients::executions::Executions,
     /// The credentials of the roles that this process has assumed to read records.
-    roles: RefCell<BTreeMap<RoleArn, references::abroad::Assumed>>,
+    roles: RefCell<BTreeMap<RoleArn, references::through_role::Assumed>>,
     long_documents: store::run::LongDocuments,
     /// The `ETag`s of the locks that the last scan has found to be those of executions. A scan need not read them again.
     known_locks: RefCell<BTreeSet<String>>,

@@ -39,9 +39,6 @@ pub enum EntryStatus {
     Unpublished,
 }
 
-/// The earlier name of [`EntryStatus`].
-pub type Fate = EntryStatus;
-
 /// What the histories say about the deployed stacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -144,14 +141,6 @@ impl Client {
         let log = self.log(storage).await?;
         let (run, _) = log.find(rollback_to)?;
         Ok(self.summary(storage, run).await?.chosen().map(LoggedStack::key).collect())
-    }
-
-    /// Does the same as [`Self::stacks_of_deploy`], under its earlier name.
-    ///
-    /// # Errors
-    /// Returns the errors of that method.
-    pub async fn stacks_of_release(&self, rollback_to: &str) -> Result<Vec<RecordKey>> {
-        self.stacks_of_deploy(rollback_to).await
     }
 
     async fn log(&self, storage: &StateStorage) -> Result<Log> {

@@ -14,6 +14,7 @@
 //! # }
 //! ```
 
+mod compatibility;
 mod connection;
 mod error;
 mod expired;
@@ -39,11 +40,14 @@ use aws_credential_types::provider::SharedCredentialsProvider;
 use cdkd_core::Code;
 use cdkd_core::name::Region;
 use cdkd_http::Failure;
+pub use compatibility::Fate;
+#[expect(deprecated, reason = "programs may use it")]
+pub use compatibility::Tell;
 pub use error::{Error, Result};
 pub use expired::ExpiredStack;
 pub use function_logs::FunctionLogs;
 pub use functions::Consumer;
-pub use history::{EntryStatus, Fate, HistoryItem, LiveDeploys};
+pub use history::{EntryStatus, HistoryItem, LiveDeploys};
 pub use installation::{ArtifactStorage, InstallOptions, Installation};
 pub use package::Package;
 pub use profile::{config, config_of_profile, sign_in_may_prompt};
@@ -52,9 +56,6 @@ pub use resources::DeployedResource;
 pub use runs::{Execution, Machine, Outcome};
 pub use stacks::{DeployedStack, Endings, StackState};
 pub use upload::{Assembly, OnProgress};
-
-#[deprecated = "use `OnProgress`"]
-pub type Tell<'a> = OnProgress<'a>;
 
 /// A client of the cdkd in one account and region.
 #[derive(Clone, Debug)]
@@ -74,14 +75,14 @@ impl Client {
     /// # Errors
     /// Fails with `NoCredentials` if there are none.
     pub async fn connect() -> Result<Self> {
-        Self::of(&config().await).await
+        Self::from_config(&config().await).await
     }
 
     /// Does the same as [`Client::connect`] with a configuration.
     ///
     /// # Errors
     /// Fails as [`Client::connect`].
-    pub async fn of(config: &SdkConfig) -> Result<Self> {
+    pub async fn from_config(config: &SdkConfig) -> Result<Self> {
         let region = config.region().map(ToString::to_string).ok_or_else(|| {
             Error::of(Code::NoCredentials, "no region is configured")
                 .hint("set `AWS_REGION` to the region of cdkd")
@@ -103,7 +104,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the role cannot be assumed. STS does not say whether it is missing or has no trust.
-    pub async fn abroad(&self, account: &str, role: &str) -> Result<Self> {
+    pub async fn assume_role(&self, account: &str, role: &str) -> Result<Self> {
         let arn = format!("arn:{}:iam::{account}:role{role}-{}", self.region.partition().name, self.region);
         let provider =
             AssumeRoleProvider::builder(&arn).session_name("cdkdctl").configure(&self.config).build().await;
@@ -112,7 +113,7 @@ impl Client {
             aws_sdk_sts::Client::new(&self.config).assume_role().role_arn(&arn).role_session_name("cdkdctl");
         trial.send().await.map_err(|error| Error::of_sdk(&error, &format!("assume the role {arn}")))?;
         let config = self.config.to_builder().credentials_provider(SharedCredentialsProvider::new(provider));
-        Self::of(&config.build()).await
+        Self::from_config(&config.build()).await
     }
 
     /// Returns the configuration with which the client reaches AWS.

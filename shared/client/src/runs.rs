@@ -345,33 +345,6 @@ pub(crate) fn of_cause(code: String, cause: String) -> Error {
     }
 }
 
-/// The names that these methods had in earlier versions of cdkd.
-impl Outcome {
-    /// # Errors
-    /// Fails as [`Self::output`].
-    #[deprecated = "use `output`"]
-    pub fn answer(self) -> Result<Value> {
-        self.output()
-    }
-}
-
-/// The names that these methods had in earlier versions of cdkd.
-impl Client {
-    /// # Errors
-    /// Fails as [`Self::poll`].
-    #[deprecated = "use `poll`"]
-    pub async fn look(&self, execution: &str) -> Result<Option<Outcome>> {
-        self.poll(execution).await
-    }
-
-    /// # Errors
-    /// Fails as [`Self::poll_with_retries`].
-    #[deprecated = "use `poll_with_retries`"]
-    pub async fn look_patiently(&self, execution: &str, seen: &mut Instant) -> Result<Option<Outcome>> {
-        self.poll_with_retries(execution, seen).await
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

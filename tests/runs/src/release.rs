@@ -21,7 +21,7 @@ pub async fn release(intent: Intent, alone: bool) -> Run {
 }
 
 async fn steps(run: &mut Run, alone: bool) -> Result<(), Error> {
-    let client = Client::of(&http::config()).await?;
+    let client = Client::from_config(&http::config()).await?;
     let keys: Vec<_> = run
         .intent
         .stacks

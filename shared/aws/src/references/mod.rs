@@ -1,12 +1,12 @@
 //! The reads and writes that `cdkd_core::references` needs: imports are looked up, consumers are searched
 //! for, and the index is updated.
 
-pub(crate) mod abroad;
 pub(crate) mod account;
 pub mod cloudformation;
 pub mod index;
 pub mod proxy;
 pub(crate) mod stack_events;
+pub(crate) mod through_role;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -199,11 +199,11 @@ impl<'a> View<'a> {
         let mut through: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
         let account = self.invocation.settings.account.as_str();
         let is_pending = |read: &OutputRead| {
-            read.abroad(account).is_some_and(|of| self.pending.has(&of, &read.source, &read.output))
+            read.other_account(account).is_some_and(|of| self.pending.has(&of, &read.source, &read.output))
         };
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
-            let ahead = if read.abroad(account).is_none() {
+            let ahead = if read.other_account(account).is_none() {
                 planned_stacks.output(own, &read.source, &read.output)?
             } else {
                 (self.is_before_pending && is_pending(read)).then(|| Ahead::After(read.source.clone()))
@@ -348,14 +348,14 @@ impl<'a> View<'a> {
         imported: &mut Imported,
     ) -> Result<()> {
         let Some(first) = reads.first() else { return Ok(()) };
-        let abroad = first.abroad(self.invocation.settings.account.as_str()).is_some();
+        let is_in_other_account = first.other_account(self.invocation.settings.account.as_str()).is_some();
         let there = self.invocation.through(role).await?;
         let loaded = there
             .state
             .other_records()
             .read(source)
             .await
-            .map_err(|error| abroad::refused(error, first, role));
+            .map_err(|error| through_role::refused(error, first, role));
         let has_no_record =
             loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
         if has_no_record
@@ -374,9 +374,9 @@ impl<'a> View<'a> {
         let loaded = loaded?;
         let record = loaded.as_ref().map(|loaded| &loaded.record);
         for read in reads {
-            let found = if abroad {
+            let found = if is_in_other_account {
                 let record = record.ok_or_else(|| resolve::no_such_stack(source, &read.output))?;
-                abroad::no_secret(read, role, record)?;
+                through_role::no_secret(read, role, record)?;
                 resolve::output_of(source, &read.output, record)
             } else {
                 resolve::output(own, source, &read.output, record)?

@@ -48,7 +48,7 @@ pub async fn sign_in(region: Option<&str>, output: &Output) -> Result<Client> {
                 .await;
         config = config.into_builder().credentials_provider(SharedCredentialsProvider::new(assumed)).build();
     }
-    Box::pin(Client::of(&config)).await.map_err(|error| match &output.profile {
+    Box::pin(Client::from_config(&config)).await.map_err(|error| match &output.profile {
         Some(name) => of_profile(error, name),
         None => error,
     })

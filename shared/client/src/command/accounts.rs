@@ -39,7 +39,7 @@ impl Installations {
                 return (account.clone(), Ok(home.clone()));
             }
             let with = async |role: &str| {
-                Box::pin(home.abroad(account.as_str(), &format!("{role_path}{role}"))).await
+                Box::pin(home.assume_role(account.as_str(), &format!("{role_path}{role}"))).await
             };
             let client = match with("cdkd-deployer").await {
                 Err(error) if only_plans && is_denied(&error) => with("cdkd-planner").await,

@@ -73,7 +73,7 @@ impl Adopt {
                 Ok(()) => {}
                 // A dry run lists the obstacles of all regions.
                 Err(error) if self.dry_run => obstacles.push(error),
-                Err(error) => return Err(with_way_back(error, &client, &stacks).await),
+                Err(error) => return Err(add_undo_hint(error, &client, &stacks).await),
             }
         }
         let last = obstacles.pop();
@@ -138,10 +138,10 @@ fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
 }
 
 /// Adds to an error how to undo the adoption, if it has begun to change any of the stacks.
-async fn with_way_back(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
+async fn add_undo_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
     let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
-    let way_on = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
-    if way_on.contains("cdkdctl release") {
+    let retry_hint = error.hint.clone().unwrap_or_else(|| "run the same command again".to_owned());
+    if retry_hint.contains("cdkdctl release") {
         return error;
     }
     let mut unfinished = Vec::new();
@@ -153,7 +153,7 @@ async fn with_way_back(error: Error, client: &Client, stacks: &NamedStacks) -> E
     if unfinished.is_empty() {
         return error;
     }
-    error.hint(format!("{way_on}; {}", how_to_undo(&unfinished.join(" "), region)))
+    error.hint(format!("{retry_hint}; {}", how_to_undo(&unfinished.join(" "), region)))
 }
 
 /// Who agrees to a run without an app.

@@ -298,8 +298,8 @@ impl Terminal {
             .extend(error.hint.as_ref().map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
         let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
         lines.extend(rollback.map(|why| format!("The rollback has failed too: {why}")));
-        let way_on = error.details.get("rollback").and_then(|cause| cause["hint"].as_str());
-        lines.extend(way_on.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
+        let rollback_hint = error.details.get("rollback").and_then(|cause| cause["hint"].as_str());
+        lines.extend(rollback_hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
         lines.extend(error.other_failures().map(str::to_owned));
         if Code::ALL.iter().any(|code| code.name() == error.code) {
             lines.push(self.paint(Color::Gray, &format!("`cdkdctl explain {}` says more", error.code)));

@@ -82,7 +82,7 @@ impl Splitter<'_> {
     fn named(&self) -> Option<(BTreeSet<usize>, bool)> {
         let own = || (0..self.accounts.len()).filter(|n| self.is_own(*n));
         let mut named = if self.request.stacks.is_empty() { own().collect() } else { BTreeSet::new() };
-        let mut is_abroad = false;
+        let mut names_other_account = false;
         for pattern in &self.request.stacks {
             let found = find_stacks(self.assembly, pattern);
             if ["*", "**"].contains(&pattern.as_str()) {
@@ -90,11 +90,11 @@ impl Splitter<'_> {
             } else if found.is_empty() {
                 return None;
             } else {
-                is_abroad |= !found.iter().any(|n| self.is_own(*n));
+                names_other_account |= !found.iter().any(|n| self.is_own(*n));
                 named.extend(found);
             }
         }
-        Some((named, is_abroad))
+        Some((named, names_other_account))
     }
 
     fn split(&self, document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
@@ -111,8 +111,10 @@ impl Splitter<'_> {
             let request =
                 Request { stacks: stacks.collect(), account: account.clone(), ..self.request.clone() };
             let selection = AssemblyReader::read_from(Some(home), request, document);
-            let needed =
-                selection.iter().flat_map(|selected| &selected.stacks).flat_map(|stack| &stack.abroad);
+            let needed = selection
+                .iter()
+                .flat_map(|selected| &selected.stacks)
+                .flat_map(|stack| &stack.producers_in_other_accounts);
             if !self.request.exclusively {
                 for needed in needed {
                     are_required |= account == home && named.contains(needed);
@@ -140,8 +142,11 @@ impl Splitter<'_> {
         let mut runs = Vec::new();
         for (account, selection) in selections {
             let selection = selection?;
-            let needed =
-                selection.stacks.iter().flat_map(|stack| &stack.abroad).filter(|n| wanted.contains(n));
+            let needed = selection
+                .stacks
+                .iter()
+                .flat_map(|stack| &stack.producers_in_other_accounts)
+                .filter(|n| wanted.contains(n));
             let stacks = selection.stacks.iter().filter_map(|stack| {
                 let mut all = self.assembly.stacks.iter().enumerate();
                 let (index, found) =

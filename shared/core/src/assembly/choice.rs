@@ -58,7 +58,7 @@ pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -
                 here.filter_map(|n| assembly.stacks.get(*n)).map(|stack| stack.artifact.display_name.clone());
             let here = Request { stacks: stacks.collect(), account, ..request.clone() };
             for stack in AssemblyReader::select_from(&request.account, here, document).unwrap_or_default() {
-                chosen.extend(stack.abroad.into_iter().chain([stack.index]));
+                chosen.extend(stack.producers_in_other_accounts.into_iter().chain([stack.index]));
             }
         }
     }

@@ -429,7 +429,7 @@ impl AssemblyReader {
             all.exports.extend(more.exports);
             all.imports.extend(more.imports);
             all.outputs.extend(more.outputs);
-            all.abroad.extend(more.abroad);
+            all.outputs_of_other_accounts.extend(more.outputs_of_other_accounts);
             all.parameters.extend(more.parameters);
             all.read_parameters.extend(more.read_parameters);
         }
@@ -495,7 +495,7 @@ impl AssemblyReader {
             template_url: artifact.template_url,
             dependencies: to_deploy.dependencies,
             depends_on: to_deploy.depends_on,
-            abroad: to_deploy.abroad,
+            producers_in_other_accounts: to_deploy.producers_in_other_accounts,
             exports: to_deploy.exports,
             asset_manifests,
             legacy_assets: metadata.legacy_assets,

@@ -43,7 +43,7 @@ pub struct StackToDeploy {
     /// The stacks of the account that its manifest names as dependencies.
     pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
-    pub abroad: Vec<usize>,
+    pub producers_in_other_accounts: Vec<usize>,
     pub exports: BTreeSet<String>,
 }
 
@@ -206,17 +206,18 @@ impl StackSelector {
                 dependencies,
                 depends_on:
                     stack.dependencies.iter().filter_map(|other| self.key_in_own_account(*other)).collect(),
-                abroad: self.abroad(*index, stack),
+                producers_in_other_accounts: self.producers_in_other_accounts(*index, stack),
                 exports: self.links.get(index).map(|links| links.exports.clone()).unwrap_or_default(),
             }))
         };
         order.levels.iter().flatten().filter_map(to_deploy).collect()
     }
 
-    fn abroad(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
+    fn producers_in_other_accounts(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
         let is_needed = |other: &usize| {
             let Some(account) = foreign_account(&self.assembly, &self.request, *other) else { return false };
-            let mut read = self.links.get(&index).into_iter().flat_map(|links| &links.abroad);
+            let mut read =
+                self.links.get(&index).into_iter().flat_map(|links| &links.outputs_of_other_accounts);
             stack.dependencies.contains(other)
                 || read.any(|(of, key)| of.as_str() == account && self.key(*other).as_ref() == Some(key))
         };

@@ -70,7 +70,7 @@ pub struct SelectedStack {
     /// The stacks of the account on which the app makes this one depend, whether or not they are selected.
     pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends, as indices in the assembly.
-    pub abroad: Vec<usize>,
+    pub producers_in_other_accounts: Vec<usize>,
     /// The names that the stack and its nested stacks export, as far as the templates tell.
     pub exports: BTreeSet<String>,
     pub asset_manifests: Vec<AssetManifest>,

@@ -139,7 +139,7 @@ impl Imported {
             Some((name.clone(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
         };
         let entry = |output: &OutputRead| {
-            let counts = read.outputs.contains_key(output) && output.abroad(account).is_none();
+            let counts = read.outputs.contains_key(output) && output.other_account(account).is_none();
             counts.then(|| crate::state::OutputRead {
                 source_stack: output.source.stack.to_string(),
                 source_region: output.source.region.to_string(),

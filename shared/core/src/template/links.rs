@@ -28,7 +28,7 @@ pub struct Links {
     /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
     pub outputs: BTreeSet<RecordKey>,
     /// Those of other accounts.
-    pub abroad: BTreeSet<(Account, RecordKey)>,
+    pub outputs_of_other_accounts: BTreeSet<(Account, RecordKey)>,
     /// The names of the SSM parameters that it makes.
     pub parameters: BTreeSet<String>,
     /// The names of those that its own parameters or dynamic references read.
@@ -101,8 +101,8 @@ impl Links {
                 Some(ReadTarget::Export(name)) => {
                     self.imports.insert(name);
                 }
-                Some(ReadTarget::Output(read)) => match read.abroad(&pseudo.account) {
-                    Some(account) => drop(self.abroad.insert((account, read.source))),
+                Some(ReadTarget::Output(read)) => match read.other_account(&pseudo.account) {
+                    Some(account) => drop(self.outputs_of_other_accounts.insert((account, read.source))),
                     None => drop(self.outputs.insert(read.source)),
                 },
                 None => {}

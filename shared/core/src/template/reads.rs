@@ -32,7 +32,7 @@ pub struct OutputRead {
 
 impl OutputRead {
     /// Returns the account that the output is in, if it is not `account`.
-    pub fn abroad(&self, account: &str) -> Option<Account> {
+    pub fn other_account(&self, account: &str) -> Option<Account> {
         self.role.as_ref().map(RoleArn::account).filter(|other| other.as_str() != account)
     }
 }

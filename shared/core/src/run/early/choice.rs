@@ -169,7 +169,7 @@ fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<Recor
             uses.push(Use { key, is_export: true, places });
         }
     }
-    for (read, places) in reads.outputs.iter().filter(|(read, _)| read.abroad(account).is_none()) {
+    for (read, places) in reads.outputs.iter().filter(|(read, _)| read.other_account(account).is_none()) {
         let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
         uses.push(Use { key, is_export: false, places });
     }

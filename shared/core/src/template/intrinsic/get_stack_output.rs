@@ -65,7 +65,7 @@ pub(in crate::template) fn output(
     // This compares the recorded name, which for a nested stack differs from `AWS::StackName`.
     if read.source.stack.as_str() == scope.template.stack
         && read.source.region.as_str().eq_ignore_ascii_case(&scope.pseudo.region)
-        && read.abroad(&scope.pseudo.account).is_none()
+        && read.other_account(&scope.pseudo.account).is_none()
     {
         let problem = format!("reads the {read}, which is the stack itself");
         errors.push(FUNCTION.error(&problem, at).hint("use the value of that output in its place"));
