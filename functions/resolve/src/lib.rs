@@ -47,7 +47,7 @@ const AT_ONCE: usize = 40;
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Payload {
-    Prepare {
+    AllStacks {
         action: Action,
         run: Run,
         stacks: Vec<StackRef>,
@@ -55,7 +55,7 @@ enum Payload {
         #[serde(default)]
         early: bool,
     },
-    One {
+    OneStack {
         action: Option<StackAction>,
         run: Run,
         stack: StackRef,
@@ -66,7 +66,7 @@ enum Payload {
     },
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Action {
     Check,
@@ -75,7 +75,7 @@ enum Action {
     Adopt,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum StackAction {
     Early,
@@ -90,11 +90,13 @@ struct DryRunResponse {
 
 /// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
-    match with_wave_queue(payload, invocation.clone(), |payload, invocation| {
+    let response = with_wave_queue(payload, invocation.clone(), |payload, invocation| {
         Box::pin(step(payload, invocation))
     })
-    .await
-    {
+    .await;
+
+    match response {
+        // An outdated plan is easier to understand with the run that has come in between.
         Err(error) => Err(Box::pin(outdated::with_last_run(&invocation, error)).await),
         response => response,
     }
@@ -106,42 +108,63 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
             "it has `run` and `stack` or `stacks`; `action`, if there is one, is check, prepare, survey, adopt or early",
         )
     })?;
+
     match payload {
-        Payload::Prepare { action: Action::Check, run, stacks, .. } => {
-            respond(&check::check(&invocation, &run, &stacks).await?)
+        Payload::AllStacks { action, run, stacks, early } => {
+            plan_all_stacks(&invocation, action, &run, &stacks, early).await
         }
-        Payload::Prepare { action: Action::Survey, run, stacks, .. } => {
-            respond(&Box::pin(adoption::survey(&invocation, &run, &stacks)).await?)
+        Payload::OneStack { action, run, stack } => plan_one_stack(&invocation, action, &run, stack).await,
+        Payload::DryRun { run, stacks } => plan_dry_run(&invocation, &run, &stacks).await,
+    }
+}
+
+/// Carries out one of the actions that come before the turn of any stack.
+async fn plan_all_stacks(
+    invocation: &Invocation,
+    action: Action,
+    run: &Run,
+    stacks: &[StackRef],
+    may_start_early: bool,
+) -> Result<Value> {
+    match action {
+        Action::Check => respond(&check::check(invocation, run, stacks).await?),
+        Action::Survey => respond(&Box::pin(adoption::survey(invocation, run, stacks)).await?),
+        Action::Adopt => respond(&Box::pin(adoption::judge(invocation, run, stacks)).await?),
+        Action::Prepare if run.operation == RunOperation::Destroy => {
+            respond(&Box::pin(prepare::destroy(invocation, run, stacks)).await?)
         }
-        Payload::Prepare { action: Action::Adopt, run, stacks, .. } => {
-            respond(&Box::pin(adoption::judge(&invocation, &run, &stacks)).await?)
+        Action::Prepare => {
+            respond(&Box::pin(prepare::deploy(invocation, run, stacks, may_start_early)).await?)
         }
-        Payload::Prepare { action: Action::Prepare, run, stacks, .. }
-            if run.operation == RunOperation::Destroy =>
-        {
-            respond(&Box::pin(prepare::destroy(&invocation, &run, &stacks)).await?)
+    }
+}
+
+/// Plans a stack in its turn, or with the action `early` before that.
+async fn plan_one_stack(
+    invocation: &Invocation,
+    action: Option<StackAction>,
+    run: &Run,
+    stack: StackRef,
+) -> Result<Value> {
+    match action {
+        Some(StackAction::Early) => respond(&Box::pin(early::plan_round(invocation, run, stack)).await?),
+        None if run.operation == RunOperation::Destroy => {
+            respond(&Box::pin(turn::destroy(invocation, run, &stack)).await?)
         }
-        Payload::Prepare { action: Action::Prepare, run, stacks, early } => {
-            respond(&Box::pin(prepare::deploy(&invocation, &run, &stacks, early)).await?)
-        }
-        Payload::One { action: Some(StackAction::Early), run, stack } => {
-            respond(&Box::pin(early::plan_round(&invocation, &run, stack)).await?)
-        }
-        Payload::One { run, stack, .. } if run.operation == RunOperation::Destroy => {
-            respond(&Box::pin(turn::destroy(&invocation, &run, &stack)).await?)
-        }
-        Payload::One { run, stack, .. } => respond(&Box::pin(turn::deploy(&invocation, &run, &stack)).await?),
-        Payload::DryRun { run, stacks } => {
-            let of_execution = if run.operation == RunOperation::Destroy {
-                Box::pin(dry_run::destroy(&invocation, &run)).await?
-            } else {
-                match Box::pin(dry_run::deploy(&invocation, &run, &stacks)).await {
-                    Ok(planned) => planned,
-                    Err(error) => return Err(invocation.runs.documents(&run).locate(error).await),
-                }
-            };
-            respond(&DryRunResponse { response: of_execution })
-        }
+        None => respond(&Box::pin(turn::deploy(invocation, run, &stack)).await?),
+    }
+}
+
+async fn plan_dry_run(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<Value> {
+    if run.operation == RunOperation::Destroy {
+        let response = Box::pin(dry_run::destroy(invocation, run)).await?;
+        return respond(&DryRunResponse { response });
+    }
+
+    match Box::pin(dry_run::deploy(invocation, run, stacks)).await {
+        Ok(response) => respond(&DryRunResponse { response }),
+        // The error gets the construct path of its resource.
+        Err(error) => Err(invocation.runs.documents(run).locate(error).await),
     }
 }
 

@@ -40,70 +40,86 @@ pub(crate) async fn stack(
     let documents = invocation.runs.documents(run);
     let key = stack.key();
     let account = &invocation.settings.account;
-    // A dry run has not begun with the stack.
-    let begun =
-        async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
     let revisions = invocation.state.revisions(&key);
+
+    // A dry run skips the step `begin`, and so has no document of it.
+    let read_begun =
+        async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
     let (mut inputs, (stored, journal), begun, fetched) = futures::try_join!(
         Box::pin(documents.inputs(config, &key)),
         Box::pin(stored_records(invocation, run, &key, stack.journal)),
-        begun,
+        read_begun,
         revisions.read_ahead(stack.revision.as_ref()),
     )?;
-    let source = revisions.source(stored.all());
     let mut found = with_changes(&key, &stored, journal.changes);
+
+    // The revision says what the stack was last deployed from.
+    let source = revisions.source(stored.all());
     let revision = revisions.read_if_any(&source, fetched).await?;
     check_is_deployed(&key, &inputs.config, revision.as_ref())?;
     check_is_expected(&key, &inputs.config, found.root.as_ref())?;
-    let healed = match (&found.root, &revision) {
+    let with_healed_parameters = match (&found.root, &revision) {
         (Some(record), Some(revision)) => rewritten_parameters::heal(record, revision, &inputs)?,
         _ => None,
     };
-    let deployed = revision
-        .map(|revision| DeployedTemplates::new(&inputs, &revision, source.is_stored()))
-        .unwrap_or_default();
+    let deployed = match revision {
+        Some(revision) => DeployedTemplates::new(&inputs, &revision, source.is_stored()),
+        None => DeployedTemplates::default(),
+    };
+
+    // `begin` may have extended the expiry in the record. The plan has to compare with the one before.
     let begun_at = begun.as_ref().map_or(0, |begun| begun.at);
     let earlier_expiry = begun.as_ref().and_then(|begun| begun.earlier_expiry);
-    if let Some((root, expires_at)) = found.root.as_mut().zip(earlier_expiry) {
+    if let (Some(root), Some(expires_at)) = (&mut found.root, earlier_expiry) {
         root.set_expiry(expires_at);
     }
+
     let stack_id = match (found.root.as_ref().and_then(Record::deploy), begun) {
         (Some(deploy), _) => deploy.stack_id,
         (None, Some(begun)) => begun.stack_id,
         // A dry run creates no id for a new stack, because the deploy would create another one.
         (None, None) => placeholder_stack_id(account, &key),
     };
-    if let Some(root) = found.root.as_mut().filter(|_| stored.all().all(|(path, _)| !path.is_empty())) {
+    let has_stored_root = stored.all().any(|(path, _)| path.is_empty());
+    if !has_stored_root && let Some(root) = &mut found.root {
         // Only the journal has this stack. Without the note, it would count as deployed by another tool.
         note_deploy(root, false, &stack_id);
     }
-    let new = Record::new(&key);
+
+    // A rollback cannot take back a retained resource that somebody has deleted since.
     if let Some(restoration) = &mut inputs.config.restoration {
         Box::pin(retained::forget_deleted(invocation, &key, restoration)).await;
     }
-    lookups.extend(config.deploy()?.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
-    let with_parameters = healed.as_ref().or(found.root.as_ref()).unwrap_or(&new);
-    let bound = invocation.lookups.bind(inputs, with_parameters, &stack_id, lookups).await?;
+
+    // The parameters get their values. The record has those of the last deploy.
+    let task = config.deploy()?;
+    let stack_config = task.stack(&key)?;
+    lookups.extend(stack_config.adopted.iter().flat_map(AdoptedStack::lookups));
+    let empty = Record::new(&key);
+    let previous = with_healed_parameters.as_ref().or(found.root.as_ref()).unwrap_or(&empty);
+    let bound = invocation.lookups.bind(inputs, previous, &stack_id, lookups).await?;
+
     let mut stack = UnplannedStack::new(bound, found, deployed, account, &run.execution);
     stack.has_healed_attributes =
         Box::pin(masked::heal_attributes(invocation, &key.region, &mut stack.record)).await?;
     stack.restore_responses();
+
     stack.begun_at = begun_at;
     stack.has_extended_expiry = earlier_expiry.is_some();
+    stack.routing = invocation.settings.routing(&key, Some(config));
+    stack.on_export_change = task.options.on_export_change;
+    stack.only_forgets = task.requests.only_forgets;
+    stack.adopted.clone_from(&stack_config.adopted);
+    stack.existing.clone_from(&stack_config.existing);
     if run.dry_run {
         stack.open_calls = journal.open.into_iter().map(|open| open.intent.logical_id).collect();
     }
-    stack.routing = invocation.settings.routing(&key, Some(config));
-    stack.on_export_change = config.deploy()?.options.on_export_change;
-    stack.only_forgets = config.deploy()?.requests.only_forgets;
-    let of_run = config.deploy()?.stack(&key)?;
-    stack.adopted.clone_from(&of_run.adopted);
-    stack.existing.clone_from(&of_run.existing);
+
     // The section `Rules` of a template may ask for resources of the account.
     stack.own_reads =
         invocation.lookups.evaluate(&key.region, &stack.stack.lookups, || stack.check()).await?;
-    let new: Vec<&str> = stack.new_nested().collect();
-    not_retained(invocation, &key, &new).await?;
+    let new_nested: Vec<&str> = stack.new_nested().collect();
+    check_nested_names_are_free(invocation, &key, &new_nested).await?;
     Ok(stack)
 }
 
@@ -117,10 +133,13 @@ pub(crate) async fn plan(
         .lookups
         .evaluate(&stack.key().region, &stack.stack.lookups, || stack.plan(imported))
         .await?;
+
+    // An item that was added to a list by hand, such as a policy of a role, may belong to another stack.
     let others = OtherStacks::new(invocation);
     for step in planned.plan.applies.iter_mut().filter(|step| removes_accepted_items(step)) {
         leave_to_others(step, others.listed().await?);
     }
+
     Box::pin(retained::take_back(invocation, stack, &mut planned.plan)).await?;
     Ok(planned)
 }
@@ -144,24 +163,28 @@ async fn stored_records(
     key: &RecordKey,
     hint: Option<u64>,
 ) -> Result<(RecordTree, Journal)> {
-    let stored = || invocation.state.records().tree(key, &[]);
+    let records = invocation.state.records();
     if run.dry_run && hint == Some(NO_JOURNAL) {
-        return Ok((stored().await?, Journal::default()));
+        return Ok((records.tree(key, &[]).await?, Journal::default()));
     }
-    let journal = if hint.is_some() || run.dry_run {
-        let (journal, stored) = futures::join!(read_journal_with_hint(invocation, key, hint), stored());
-        match journal? {
-            // Nobody has entered the stack since that step, so it does not matter which of the two was read first. A dry run holds no
-            // lock, so no order of the two reads would be safer.
-            journal if (run.dry_run || hint == Some(journal.next)) && journal.changes.is_empty() => {
-                return Ok((stored?, journal));
-            }
-            journal => journal,
-        }
-    } else {
-        read_journal(invocation, key).await?
-    };
-    Ok((invocation.state.records().tree(key, &journal.changes).await?, journal))
+
+    // Without a hint, the journal is read first. A run that ends in between moves its changes from there into the records.
+    if hint.is_none() && !run.dry_run {
+        let journal = read_journal(invocation, key).await?;
+        return Ok((records.tree(key, &journal.changes).await?, journal));
+    }
+
+    // If the journal still ends at the hint, nobody has entered the stack since, and the order of the two reads does not matter. A dry
+    // run holds no lock, so no order would be safer.
+    let (journal, stored) =
+        futures::join!(read_journal_with_hint(invocation, key, hint), records.tree(key, &[]));
+    let journal = journal?;
+    let is_undisturbed = run.dry_run || hint == Some(journal.next);
+    if is_undisturbed && journal.changes.is_empty() {
+        return Ok((stored?, journal));
+    }
+
+    Ok((records.tree(key, &journal.changes).await?, journal))
 }
 
 /// Reads the records, and applies these changes of a journal to them.
@@ -184,24 +207,31 @@ fn with_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> F
 }
 
 /// Refuses a new nested stack if one of the same name is still on record. Earlier versions of cdkd leave the record of a retained one.
-async fn not_retained(invocation: &Invocation, key: &RecordKey, new: &[&str]) -> Result<()> {
-    if new.is_empty() {
+async fn check_nested_names_are_free(
+    invocation: &Invocation,
+    key: &RecordKey,
+    new_nested: &[&str],
+) -> Result<()> {
+    if new_nested.is_empty() {
         return Ok(());
     }
-    let there = invocation.state.records().nested(key).await?;
-    let taken = there.iter().filter(|record| path_of(key, record).is_some_and(|path| new.contains(&path)));
-    let errors = taken.map(|record| {
-        Error::new(
-            Code::InvalidTemplate,
-            format!("the record of {record} already exists, from a retained nested stack of that name"),
-        )
-        .hint(format!(
+
+    let mut errors = Vec::new();
+    for nested in invocation.state.records().nested(key).await? {
+        if !path_of(key, &nested).is_some_and(|path| new_nested.contains(&path)) {
+            continue;
+        }
+
+        let message =
+            format!("the record of {nested} already exists, from a retained nested stack of that name");
+        let hint = format!(
             "give the nested stack another logical id, or delete `{}` from the state bucket; what was retained stays in AWS",
-            record.state(&invocation.settings.prefix)
-        ))
-        .detail("stack", key.stack.as_str())
-    });
-    Error::all(errors.collect())
+            nested.state(&invocation.settings.prefix)
+        );
+        errors
+            .push(Error::new(Code::InvalidTemplate, message).hint(hint).detail("stack", key.stack.as_str()));
+    }
+    Error::all(errors)
 }
 
 /// Does the same as [`records_with`], and also returns the construct paths of the last deploy.

@@ -2,6 +2,7 @@
 
 use cdkd_aws::references::View;
 use cdkd_aws::{Invocation, settings};
+use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::documents::assets::UnpublishedAssets;
@@ -21,86 +22,114 @@ use cdkd_core::{Code, Error, Result, plan};
 use crate::intent::DeployIntent;
 use crate::{each, intent, read, survey};
 
+/// Plans the deploy of a stack, announces to other stacks what it changes for them, and writes its plan and its history entry.
 pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
     let documents = invocation.runs.documents(run);
     if stack.documents.contains_key(UnpublishedAssets::NAME) {
         let unpublished = documents.read_of::<UnpublishedAssets>(stack).await?;
         return Err(Error::from_cause(&unpublished.error));
     }
+
+    // A run of a single stack may have skipped the step `prepare`.
     let (config, prepared) =
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
-    let prepared = prepared.as_deref();
     documents.recall_locks_of_large_run().await;
+    let prepared = prepared.as_deref();
     let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
-    let mut of_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
-    let watched = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
-    let staged =
-        if watched { staged(invocation, run, &config, stack).await? } else { PlannedStacks::default() };
+    let mut prepared_stack = prepared.map(|prepared| prepared.of(&stack.key())).unwrap_or_default();
+
+    let watches_alarms = prepared.is_some_and(|prepared| prepared.watched_since.is_some());
+    let staged = if watches_alarms {
+        read_staged_outputs(invocation, run, &config, stack).await?
+    } else {
+        PlannedStacks::default()
+    };
     let mut deployment =
-        Box::pin(plan(invocation, run, stack, &config, &of_stack, &staged, &dropped)).await?;
-    let mut summary = None;
+        Box::pin(plan(invocation, run, stack, &config, &prepared_stack, &staged, &dropped)).await?;
+
     // `prepare` has judged the run and added it to the log. A run that has skipped that step needs both here.
+    let mut summary = None;
     if prepared.is_some() {
-        of_stack.enforce(&mut deployment)?;
+        prepared_stack.enforce(&mut deployment)?;
     } else {
         let plan = RunPlan::of_one(&config, deployment);
         summary = DeploySummary::of(&plan)?;
-        (deployment, of_stack) = Box::pin(judge_alone(invocation, plan)).await?;
+        (deployment, prepared_stack) = Box::pin(judge_alone(invocation, plan)).await?;
     }
+
     let Deployment { stack: unplanned, mut planned } = deployment;
     planned.note_arriving_exports(&dropped);
     dropped.extend(planned.dropped());
-    planned.plan.early_until = of_stack.early.is_some().then(settings::now);
-    planned.hold(of_stack);
+    planned.plan.early_until = prepared_stack.early.is_some().then(settings::now);
+    planned.hold(prepared_stack);
+
+    // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
     let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
-        let mut stacks = config.stacks();
-        // An unchanged stack gets no turn and keeps its imports, so the handshake treats it as outside of the
-        // run.
-        stacks.retain(|key| prepared.is_none_or(|prepared| !prepared.of(key).unchanged));
-        let deploy = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
-        let result;
-        (result, stack) =
-            intent::run_handshake(invocation, run, &stack, deploy, stacks, dropped, &staged).await?;
-        planned.plan.warnings.extend(result.warnings);
-        planned.plan.replaced = result.replaced;
-        if let Some(untraced) = result.untraced {
+        let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
+        let members = stacks_with_turns(&config, prepared);
+        let handshake;
+        (handshake, stack) =
+            intent::run_handshake(invocation, run, &stack, intent, members, dropped, &staged).await?;
+
+        planned.plan.warnings.extend(handshake.warnings);
+        planned.plan.replaced = handshake.replaced;
+        if let Some(untraced) = handshake.untraced {
             planned.plan.untraced = untraced;
         }
     }
+
+    // If a resource turns out to be replaced, the old one has to stay until the other stacks of the run are deployed.
     if config.stacks().len() > 1 {
-        // If a resource turns out to be replaced, the old one has to stay until the other stacks of the run are deployed.
-        let at_risk = planned.plan.applies.iter().filter(|step| step.may_be_held());
-        planned.plan.replaced.extend(at_risk.map(|step| step.id.clone()));
+        for step in &planned.plan.applies {
+            if step.may_be_held() {
+                planned.plan.replaced.push(step.id.clone());
+            }
+        }
     }
+
     // The entry has to be there before the first change, so that a rollback finds a run that was stopped.
     let entry = StoredEntry::of(&config, &unplanned, &planned.plan)?;
-    let revisions = invocation.state.revisions(unplanned.key());
-    let noted = async {
+    let write_entry = async {
         let Some((key, entry)) = &entry else { return Ok(()) };
-        revisions.write_entry(key, entry).await
+        invocation.state.revisions(unplanned.key()).write_entry(key, entry).await
     };
+    let document = planned.document(&run.execution).with_deleted_paths(&unplanned);
     let (resolved, (), ()) = futures::try_join!(
-        write(invocation, run, &stack, planned.document(&run.execution).with_deleted_paths(&unplanned)),
-        noted,
+        write_plan_once(invocation, run, &stack, document),
+        write_entry,
         invocation.state.log_deploy(summary.as_ref())
     )?;
-    Ok(Resolved { watched, ..resolved })
+    Ok(Resolved { watched: watches_alarms, ..resolved })
 }
 
-/// Returns the outputs of the stacks before this one that are applied and not published.
-async fn staged(
+/// Returns the stacks of a run without the unchanged ones. These get no turn and keep their imports, so the handshake treats them as
+/// outside of the run.
+fn stacks_with_turns(config: &RunConfig, prepared: Option<&Prepared>) -> Vec<RecordKey> {
+    let mut stacks = config.stacks();
+
+    if let Some(prepared) = prepared {
+        stacks.retain(|key| !prepared.of(key).unchanged);
+    }
+    stacks
+}
+
+/// Returns the outputs of the stacks before this one. While a run watches alarms, they are not in the records yet.
+async fn read_staged_outputs(
     invocation: &Invocation,
     run: &Run,
     config: &RunConfig,
     stack: &StackRef,
 ) -> Result<PlannedStacks> {
     let documents = invocation.runs.documents(run);
-    let before = config.before(&stack.key());
-    let found = Error::collect(each(&before, |key| documents.own_of::<Staged>(key)).await)?;
+    let earlier_stacks = config.before(&stack.key());
+    let found = Error::collect(each(&earlier_stacks, |key| documents.own_of::<Staged>(key)).await)?;
+
     let mut stacks = PlannedStacks::default();
-    for (key, published) in found.into_iter().flatten().flat_map(|staged| staged.stacks) {
-        stacks.add_staged(key, published);
+    for staged in found.into_iter().flatten() {
+        for (key, outputs) in staged.stacks {
+            stacks.add_staged(key, outputs);
+        }
     }
     Ok(stacks)
 }
@@ -121,6 +150,7 @@ pub(crate) async fn plan(
     if prepared.early.is_some() {
         stack.plan_as_new();
     }
+
     let view = View::of_run(invocation, run, config.deploy()?);
     let imported = view.import(stack.key(), &stack.reads(), staged, dropped).await?;
     let planned = read::plan(invocation, &stack, &imported).await?;
@@ -132,12 +162,14 @@ async fn judge_alone(invocation: &Invocation, plan: RunPlan<'_>) -> Result<(Depl
     let mut verdict =
         survey::verdict(invocation, &View::new(invocation), &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
+
     let lost = || Error::new(Code::InternalError, "the plan of the run has lost its stack");
     let deployment = plan.into_deployments().next().ok_or_else(lost)?;
     let prepared = verdict.stacks.remove(&id(deployment.stack.key())).unwrap_or_default();
     Ok((deployment, prepared))
 }
 
+/// Plans the deletes of a stack from its record, and writes that plan.
 pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Resolved> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
@@ -146,24 +178,27 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef
         documents.read::<Prepared>(),
         Box::pin(read::records(invocation, run, &key, None)),
     )?;
+
     let record = found.root.unwrap_or_else(|| Record::new(&key));
     let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
     plan::Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.warnings.extend(prepared.of(&key).warnings);
     plan.name_providers(&invocation.settings.routing(&key, Some(&config)));
-    write(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
+
+    write_plan_once(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }
 
 /// Writes the plan, unless an earlier try of this step has done so. A later plan would start from what the
 /// run has already changed, but a rollback needs the resource states from before the run.
-async fn write(
+async fn write_plan_once(
     invocation: &Invocation,
     run: &Run,
     stack: &StackRef,
     document: PlanDocument,
 ) -> Result<Resolved> {
-    let first = |earlier: PlanDocument, _| (earlier, false);
+    let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
     let (document, stack) =
-        invocation.runs.documents(run).write_once(stack, PlanDocument::NAME, document, first).await?;
+        invocation.runs.documents(run).write_once(stack, PlanDocument::NAME, document, keep_earlier).await?;
+
     Ok(Resolved::new(&document.into_plan(), stack))
 }
