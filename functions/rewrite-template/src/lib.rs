@@ -50,36 +50,53 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { run } = parse_payload(payload, "rewrite-template")?;
+    let settings = &invocation.settings;
     let documents = &invocation.runs.documents(&run);
     let assembly = documents.read::<AssemblyDocument>().await?;
-    let settings = &invocation.settings;
+
+    // A marker says that a region has storage of cdkd's own. Most have one, so the first templates are read at the same time.
     let stacks = stacks_to_redirect(&assembly, &settings.account);
-    // Most regions have a marker, so the first templates do not wait for it.
-    let templates =
+    let first_templates =
         stacks.iter().take(IN_FLIGHT).map(|key| documents.read_templates_ahead(&assembly.config, key));
-    let (markers, _) =
-        futures::join!(read_markers(&invocation, &assembly, &stacks), concurrently(IN_FLIGHT, templates));
+    let (markers, _) = futures::join!(
+        read_markers(&invocation, &assembly, &stacks),
+        concurrently(IN_FLIGHT, first_templates)
+    );
     let markers = markers?;
-    let has_images = assembly
-        .assets
-        .values()
-        .flat_map(|assets| &assets.manifests)
-        .any(|manifest| !manifest.images.is_empty());
-    let assets = &invocation.assets;
-    let own = markers.clone().into_iter().filter_map(|(region, storage)| Some((region, storage?)));
-    let checks =
-        own.map(|(region, storage)| async move { assets.check_storage(&region, &storage, has_images).await });
-    let check = try_concurrently(UNLIMITED, checks);
+
     let own_storage =
         OwnStorage { allowed: &settings.own_asset_storage, reserved: &settings.reserved_buckets() };
-    let storages = AssetStorages::new(&assembly, &settings.account, markers, own_storage);
-    let (checked, written) = futures::join!(check, Box::pin(write(&invocation, &run, &assembly, &storages)));
+    let storages = AssetStorages::new(&assembly, &settings.account, markers.clone(), own_storage);
+
+    // The documents change nothing by themselves, so they need not wait for the check. Its error comes first.
+    let (checked, response) = futures::join!(
+        check_storages(&invocation, &assembly, &markers),
+        Box::pin(rewrite_and_write(&invocation, &run, &assembly, &storages))
+    );
     checked?;
-    respond(&written?)
+    respond(&response?)
+}
+
+/// Checks that the storage which each marker names exists, and belongs to this account.
+async fn check_storages(
+    invocation: &Invocation,
+    assembly: &AssemblyDocument,
+    markers: &BTreeMap<Region, Option<Storage>>,
+) -> Result<()> {
+    let mut manifests = assembly.assets.values().flat_map(|assets| &assets.manifests);
+    let has_images = manifests.any(|manifest| !manifest.images.is_empty());
+
+    let mut checks = Vec::new();
+    for (region, storage) in markers {
+        if let Some(storage) = storage {
+            checks.push(invocation.assets.check_storage(region, storage, has_images));
+        }
+    }
+    try_concurrently(UNLIMITED, checks).await.map(drop)
 }
 
 /// Rewrites the templates, and writes all documents of this step.
-async fn write(
+async fn rewrite_and_write(
     invocation: &Invocation,
     run: &Run,
     assembly: &AssemblyDocument,
@@ -90,51 +107,67 @@ async fn write(
         Ok(stacks) => stacks,
         Err(error) => return Err(documents.locate(error).await),
     };
-    let templates = stacks.iter_mut().flat_map(|stack| std::mem::take(&mut stack.templates)).collect();
-    let mut config = assembly.config.clone();
-    let with_assets = stacks.iter().filter(|stack| !stack.assets.is_empty());
-    for region in storages.unprotected(with_assets.map(|stack| &stack.key)) {
-        if !invocation.assets.is_opted_out(region).await {
-            config.notices.push(gc_notice(region));
-        }
-    }
-    config.notices.extend(adoption_notices(invocation, run, &assembly.config).await?);
-    config.warnings.extend(stacks.iter().flat_map(|stack| stack.warnings.iter().cloned()));
-    let publish = write_assets(invocation, run, assembly, if run.dry_run { &[] } else { &stacks });
-    let refused = stacks.iter().filter_map(|stack| Some((stack, stack.refused.as_ref()?)));
-    let refused = refused.map(|(stack, error)| {
-        let unpublished = UnpublishedAssets { execution: run.execution.clone(), error: error.cause() };
-        async move { documents.write_of(&StackRef::from(&stack.key), &unpublished).await }
-    });
 
+    // This becomes `run.json`. It has the digests of the rewritten templates.
+    let mut config = assembly.config.clone();
     if let Task::Deploy(task) = &mut config.task {
         task.stacks = stacks.iter().map(|stack| stack.config.clone()).collect();
     }
-    let (run, publish, stacks, ()) = futures::try_join!(
+    config.notices.extend(cdk_gc_notices(invocation, storages, &stacks).await);
+    config.notices.extend(adoption_notices(invocation, run, &assembly.config).await?);
+
+    let mut templates = Vec::new();
+    for stack in &mut stacks {
+        config.warnings.append(&mut stack.warnings);
+        templates.append(&mut stack.templates);
+    }
+
+    let to_publish: &[RewrittenStack] = if run.dry_run { &[] } else { &stacks };
+    let (run, publish, refused, ()) = futures::try_join!(
         documents.write(&config),
-        publish,
-        try_concurrently(UNLIMITED, refused),
+        write_assets(invocation, run, assembly, to_publish),
+        write_refusals(invocation, run, &stacks),
         documents.write_templates(templates)
     )?;
+
     Ok(Response {
         run,
         publish,
-        stacks,
+        stacks: refused,
         notices: first_items(&config.notices),
         warnings: first_items(&config.warnings),
     })
 }
 
+/// Returns a notice for each region in which assets go to the storage of `cdk bootstrap`, where `cdk gc` may delete them.
+async fn cdk_gc_notices(
+    invocation: &Invocation,
+    storages: &AssetStorages<'_>,
+    stacks: &[RewrittenStack],
+) -> Vec<String> {
+    let with_assets = stacks.iter().filter(|stack| !stack.assets.is_empty());
+
+    let mut notices = Vec::new();
+    for region in storages.unprotected(with_assets.map(|stack| &stack.key)) {
+        if !invocation.assets.is_opted_out(region).await {
+            notices.push(gc_notice(region));
+        }
+    }
+    notices
+}
+
 /// Says of each adopted stack how many references to assets its next deploy will move.
 async fn adoption_notices(invocation: &Invocation, run: &Run, config: &RunConfig) -> Result<Vec<String>> {
     let adopted = config.deploy()?.stacks.iter().filter(|stack| stack.adopted.is_some());
+
     let notices = adopted.map(|stack| async move {
-        let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
-        let documents = invocation.runs.documents(run);
-        let inputs = documents.inputs(config, &key).await?;
-        let notice = adoption_notice(&key, inputs.documents().map(|(_, template)| template));
-        let moves = notice.is_some() && invocation.assets.read_marker(&key.region).await?.is_some();
-        Ok::<_, Error>(if moves { notice } else { None })
+        let key = stack.key();
+        let inputs = invocation.runs.documents(run).inputs(config, &key).await?;
+        let templates = inputs.documents().map(|(_, template)| template);
+        let Some(notice) = adoption_notice(&key, templates) else { return Ok(None) };
+
+        let has_own_storage = invocation.assets.read_marker(&key.region).await?.is_some();
+        Ok::<_, Error>(has_own_storage.then_some(notice))
     });
     Ok(try_concurrently(IN_FLIGHT, notices).await?.into_iter().flatten().collect())
 }
@@ -153,6 +186,7 @@ async fn read_markers(
         };
         Ok::<_, Error>((region, marker.map(|marker| marker.storage)))
     };
+
     let regions: BTreeSet<Region> = stacks.iter().map(|key| key.region.clone()).collect();
     Ok(try_concurrently(UNLIMITED, regions.into_iter().map(read)).await?.into_iter().collect())
 }
@@ -180,45 +214,68 @@ async fn rewrite_all(
     Error::collect(concurrently(IN_FLIGHT, work).await)
 }
 
+/// Finds out where the assets of a stack go, and redirects the references to them in its templates.
 async fn rewrite_stack(
     invocation: &Invocation,
     run: &Run,
     assembly: &AssemblyDocument,
     storages: &AssetStorages<'_>,
-    mut config: StackConfig,
+    config: StackConfig,
 ) -> Result<RewrittenStack> {
-    let key = RecordKey::new(config.stack.clone(), config.region.clone());
+    let key = config.key();
+    let mut stack = RewrittenStack {
+        key: key.clone(),
+        config,
+        templates: Vec::new(),
+        assets: Assets::default(),
+        refused: None,
+        warnings: Vec::new(),
+    };
+
+    // If an asset is refused, the other stacks of a deploy can still be deployed.
+    let deploys_others = !run.dry_run && !assembly.publish_only && assembly.config.stacks().len() > 1;
     let (redirections, assets) = match storages.assets_of(&key) {
         Ok(found) => found,
-        // The other stacks of the run can be deployed.
-        Err(error) if !run.dry_run && !assembly.publish_only && assembly.config.stacks().len() > 1 => {
-            let templates = Vec::new();
-            let assets = Assets::default();
-            let warnings = Vec::new();
-            return Ok(RewrittenStack { key, config, templates, assets, refused: Some(error), warnings });
-        }
+        Err(error) if deploys_others => return Ok(RewrittenStack { refused: Some(error), ..stack }),
         Err(error) => return Err(error),
     };
-    config.templates.asset_count = assets.len();
-    let mut warnings = Vec::new();
-    let mut to_write = Vec::new();
-    if !redirections.is_empty() && !assembly.publish_only {
-        let documents = invocation.runs.documents(run);
-        let inputs = documents.inputs(&assembly.config, &key).await?;
-        let record = if inputs.needs_record() { invocation.state.records().read(&key).await? } else { None };
-        let record = record.map_or_else(|| Record::new(&key), |found| found.record);
-        let stack_id = placeholder_stack_id(&invocation.settings.account, &key);
-        let lookups = assembly.config.early_lookups(&key);
-        let stack = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
-        let templates = invocation
-            .lookups
-            .evaluate(&key.region, &stack.lookups, || rewrite(&stack, &redirections))
-            .await?;
-        warnings = templates.warnings;
-        config.templates.assets = templates.redirections;
-        to_write = config.set_templates(run, templates.documents);
+    stack.config.templates.asset_count = assets.len();
+    stack.assets = assets;
+    if redirections.is_empty() || assembly.publish_only {
+        return Ok(stack);
     }
-    Ok(RewrittenStack { key, config, templates: to_write, assets, refused: None, warnings })
+
+    // The name of a bucket may be put together from parameters, whose previous values are in the record.
+    let inputs = invocation.runs.documents(run).inputs(&assembly.config, &key).await?;
+    let stored = if inputs.needs_record() { invocation.state.records().read(&key).await? } else { None };
+    let record = stored.map_or_else(|| Record::new(&key), |stored| stored.record);
+    let stack_id = placeholder_stack_id(&invocation.settings.account, &key);
+    let lookups = assembly.config.early_lookups(&key);
+    let bound = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
+
+    let rewritten =
+        invocation.lookups.evaluate(&key.region, &bound.lookups, || rewrite(&bound, &redirections)).await?;
+    stack.warnings = rewritten.warnings;
+    stack.config.templates.assets = rewritten.redirections;
+    stack.templates = stack.config.set_templates(run, rewritten.documents);
+    Ok(stack)
+}
+
+/// Writes the error of each stack that has a refused asset, which its turn then reports. Returns these stacks.
+async fn write_refusals(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[RewrittenStack],
+) -> Result<Vec<StackRef>> {
+    let documents = &invocation.runs.documents(run);
+
+    let mut writes = Vec::new();
+    for stack in stacks {
+        let Some(error) = &stack.refused else { continue };
+        let unpublished = UnpublishedAssets { execution: run.execution.clone(), error: error.cause() };
+        writes.push(async move { documents.write_of(&StackRef::from(&stack.key), &unpublished).await });
+    }
+    try_concurrently(UNLIMITED, writes).await
 }
 
 /// Writes the list of assets of each stack that has any, for `publish-assets`. Returns these stacks.
