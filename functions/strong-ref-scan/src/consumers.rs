@@ -1,0 +1,135 @@
+//! Tells whether a stack could be destroyed, or give up some of its exports, without taking them from another stack.
+
+use std::collections::BTreeMap;
+
+use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
+use cdkd_aws::store::records::RecordTree;
+use cdkd_core::Result;
+use cdkd_core::name::RecordKey;
+use cdkd_core::plan::Retained;
+use cdkd_core::references::edges::Extract;
+use cdkd_core::references::scan::{Intent, Scan, refuse, together};
+use cdkd_core::references::{proxy, readers};
+use cdkd_core::run::intent::destroy_intent;
+use cdkd_core::run::plan::warning_of_proxy_readers;
+use cdkd_core::state::Record;
+use cdkd_core::state::tree::extract;
+use serde_json::{Value, json};
+
+/// Fails with an error that names the consumers, if there are any. Without `exports`, the whole stack is meant.
+pub(crate) async fn scan(
+    invocation: &Invocation,
+    producer: &RecordKey,
+    exports: Option<&[String]>,
+) -> Result<Value> {
+    let view = View::new(invocation);
+    let importers = view.consumers(producer, exports).await?;
+    let tree = invocation.state.other_records().tree(producer, &[]).await?;
+    let root = tree.merged();
+    let records: Vec<&Record> = root.iter().chain(tree.nested().map(|(_, record)| record)).collect();
+
+    check_importers(invocation, producer, exports, &importers, &records).await?;
+    let mut warnings = warnings_of_unknown_names(producer, exports, &records);
+    warnings.extend(importers.warning(producer));
+
+    let is_whole_stack = exports.is_none();
+    if is_whole_stack && let Some(root) = &root {
+        check_holders(&view, producer, root, &tree).await?;
+        warnings.extend(warning_of_proxy_readers(producer, root));
+    }
+
+    // A stack that reads an output with `Fn::GetStackOutput` blocks nothing, and is only listed.
+    let regions = view.all_extracts().await?;
+    let all_stacks: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let readers = if is_whole_stack { readers::of(producer, &all_stacks) } else { Vec::new() };
+    for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
+        warnings.push(format!(
+            "{} has read the output `{}` of {}, which names a resource that has moved to {producer}",
+            reader.key, reader.output, reader.source
+        ));
+    }
+
+    let mut response = json!({ "consumers": [], "warnings": warnings });
+    if !readers.is_empty() {
+        response["readers"] = json!(readers);
+    }
+    Ok(response)
+}
+
+/// Fails if stacks of cdkd import the exports, or stacks of CloudFormation do so through the proxy stack.
+async fn check_importers(
+    invocation: &Invocation,
+    producer: &RecordKey,
+    exports: Option<&[String]>,
+    in_cdkd: &Scan,
+    records: &[&Record],
+) -> Result<()> {
+    let mut proxied = proxy::exports_of(records.iter().copied());
+    proxied.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
+    let in_cloudformation = invocation.cloudformation.importers(producer, proxied).await?;
+
+    let intent = if exports.is_some() { Intent::Withdraw(&[]) } else { Intent::Destroy };
+    let mut errors = Vec::new();
+    errors.extend(refuse(producer, in_cdkd, intent).err());
+    errors.extend(proxy::refuse(producer, &in_cloudformation).err());
+    together(errors)
+}
+
+/// Fails if another stack still uses a resource that a destroy would delete, also through a chain of imports.
+async fn check_holders(
+    view: &View<'_>,
+    producer: &RecordKey,
+    root: &Record,
+    tree: &RecordTree,
+) -> Result<()> {
+    // The records by the paths of their nested stacks. The path of the stack itself is empty.
+    let mut records = BTreeMap::from([(String::new(), extract(root, "", root.clone()))]);
+    for (path, record) in tree.nested() {
+        records.insert(path.to_owned(), record.clone());
+    }
+
+    let removed = destroy_intent(producer, &records, &Retained::default()).removed;
+    view.dependents(producer, &removed).await?.refuse(producer)
+}
+
+/// Returns warnings about names that are not on record, because a misspelt name has no consumers either.
+fn warnings_of_unknown_names(
+    producer: &RecordKey,
+    exports: Option<&[String]>,
+    records: &[&Record],
+) -> Vec<String> {
+    if records.is_empty() {
+        return vec![format!("{producer} is not on record")];
+    }
+
+    let mut warnings = Vec::new();
+    for name in exports.unwrap_or_default() {
+        let is_known = records
+            .iter()
+            .any(|record| record.importable().contains_key(name) || record.withdrawing().contains_key(name));
+        if !is_known {
+            warnings.push(format!("{producer} has no export `{name}` on record"));
+        }
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_name_is_told() {
+        let key = RecordKey::parse("P", "us-east-1").unwrap();
+        let body = r#"{"version":9,"stackName":"P","region":"us-east-1","outputs":{"X":"x","Y":"y"},"exportNames":["X"]}"#;
+        let record = Record::parse(body.as_bytes(), &key).unwrap();
+        let names: Vec<String> = ["X", "Y", "Z"].map(str::to_owned).into();
+        assert_eq!(
+            warnings_of_unknown_names(&key, Some(&names), &[&record]),
+            ["P (us-east-1) has no export `Y` on record", "P (us-east-1) has no export `Z` on record"]
+        );
+        assert_eq!(warnings_of_unknown_names(&key, None, &[&record]), [""; 0]);
+        assert_eq!(warnings_of_unknown_names(&key, None, &[]), ["P (us-east-1) is not on record"]);
+    }
+}
