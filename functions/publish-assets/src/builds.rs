@@ -72,9 +72,9 @@ impl<'a> Builds<'a> {
                     let lines = builder.last_lines(&build).await;
                     return Err(failed(image, &build, reason(&lines).unwrap_or(why), &lines).into());
                 }
-                BuildStatus::Running if self.publishing.is_late() => {
+                BuildStatus::Running if self.publishing.is_out_of_time() => {
                     self.running.set(true);
-                    return Err(Stop::Late);
+                    return Err(Stop::OutOfTime);
                 }
                 BuildStatus::Running => {}
             }
@@ -126,9 +126,9 @@ impl<'a> Builds<'a> {
                 Err(error) if is_queue_full(&error) => {}
                 started => return Ok(started?),
             }
-            if self.publishing.is_late() {
+            if self.publishing.is_out_of_time() {
                 self.running.set(true);
-                return Err(Stop::Late);
+                return Err(Stop::OutOfTime);
             }
             system::sleep(PAUSE).await;
         }

@@ -145,7 +145,7 @@ impl<'a> Images<'a> {
     pub async fn publish(&self, images: Vec<&Image>) {
         let work = images.into_iter().map(|image| async move {
             let address = self.address(image);
-            if self.publishing.is_over(&image.title, &address) {
+            if self.publishing.must_not_start(&image.title, &address) {
                 return;
             }
             match self.publish_one(image).await {
@@ -154,7 +154,7 @@ impl<'a> Images<'a> {
                     let Address { storage, name } = address;
                     self.publishing.index.insert(&storage, &name, &digest, &AssetToPublish::default()).await;
                 }
-                Err(Stop::Late) => self.publishing.ran_out_on(&image.title),
+                Err(Stop::OutOfTime) => self.publishing.note_out_of_time(&image.title),
                 Err(Stop::Refused(refusal)) => self.publishing.refuse(address, image.destination(), refusal),
             }
         });
@@ -209,8 +209,8 @@ impl<'a> Images<'a> {
         let mut reader = ArchiveReader::open(self.publishing, held).await?;
         let mut scan = Scan::default();
         while let Some(range) = scan.wanted() {
-            if self.publishing.is_late() {
-                return Err(Stop::Late);
+            if self.publishing.is_out_of_time() {
+                return Err(Stop::OutOfTime);
             }
             scan.supply(&reader.read(range).await?)?;
         }
@@ -287,8 +287,8 @@ impl Copy<'_> {
         let mut upload = self.registry.upload(self.to, size).await?;
         let mut position = 0;
         while position < size {
-            if self.images.publishing.is_late() {
-                return Err(Stop::Late);
+            if self.images.publishing.is_out_of_time() {
+                return Err(Stop::OutOfTime);
             }
             let end = size.min(position + READ);
             upload.write(&layer.read(position..end).await?).await?;
@@ -351,8 +351,8 @@ impl Archive<'_> {
             blob.compressed_type.is_some().then(|| GzEncoder::new(Vec::new(), Compression::fast()));
         let mut position = blob.content.start;
         while position < blob.content.end {
-            if self.images.publishing.is_late() {
-                return Err(Stop::Late);
+            if self.images.publishing.is_out_of_time() {
+                return Err(Stop::OutOfTime);
             }
             let end = blob.content.end.min(position + READ);
             let bytes = reader.read(position..end).await?;

@@ -67,57 +67,70 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     if run.dry_run {
         return Err(Error::new(Code::InvalidInput, "a dry run publishes nothing"));
     }
+
+    // Several stacks may need one asset. It is published once.
     let documents = &invocation.runs.documents(run);
-    let lists = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
-    let lists = try_concurrently(LISTS, lists).await?;
-    let needs: Vec<BTreeSet<Address>> =
+    let reads = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
+    let lists = try_concurrently(LISTS, reads).await?;
+    let needed_by_stack: Vec<BTreeSet<Address>> =
         lists.iter().map(|list| addresses(&invocation, &list.assets)).collect();
     let Some((upload, assets)) = together(lists)? else {
         return respond(&Response { done: true, ..Response::default() });
     };
-    let all = needs.iter().flatten();
-    let storages = all.clone().map(|address| address.storage.clone()).collect();
+
+    let storages = needed_by_stack.iter().flatten().map(|address| address.storage.clone()).collect();
     let regions = payload.stacks.iter().map(|stack| &stack.region).collect();
-    let (source, index, again) = futures::try_join!(
+    let (source, index, being_deleted) = futures::try_join!(
         OpenAssembly::open(&invocation, &upload, &assets),
         PublishedIndex::read(&invocation, storages),
-        keep(&invocation, regions, &assets),
+        protect_from_garbage_collection(&invocation, regions, &assets),
     )?;
-    let publishing = Publishing::new(&invocation, &source, index, again);
+    let publishing = Publishing::new(&invocation, &source, index, being_deleted);
+
+    // A run that only publishes does not begin if an asset is known to fail, such as one that the assembly lacks.
     let jobs = publishing.plan(&assets.files, &run.execution);
     if payload.publish_only {
         publishing.check()?;
     }
-    let images = Images::new(&publishing, &assets.images, &run.execution);
-    let (missing, missing_images) = futures::join!(publishing.missing(jobs), images.missing(&assets.images));
-    let wanted = missing.len() + missing_images.len();
-    let failed_before = publishing.failed.borrow().len();
-    publishing.wait_for_deletions().await;
-    futures::join!(publishing.publish(missing), images.publish(missing_images));
 
-    let published = publishing.published.get();
-    let failed = publishing.failed.borrow().len();
-    let left = wanted - published - (failed - failed_before);
-    let skipped = assets.len() - wanted - failed_before;
-    let written = publishing.index.write().await;
+    let images = Images::new(&publishing, &assets.images, &run.execution);
+    let (missing_files, missing_images) =
+        futures::join!(publishing.missing(jobs), images.missing(&assets.images));
+    let missing = missing_files.len() + missing_images.len();
+    let failed_before = publishing.failed.borrow().len();
+
+    publishing.wait_for_deletions().await;
+    futures::join!(publishing.publish(missing_files), images.publish(missing_images));
+    let index_is_written = publishing.index.write().await;
+
     publishing.check_retryable()?;
     if payload.publish_only {
         publishing.check()?;
     }
+
+    let published = publishing.published.get();
+    let failed_since = publishing.failed.borrow().len() - failed_before;
+    let skipped = assets.len() - missing - failed_before;
+    let left = missing - published - failed_since;
     if left > 0 {
         // Without the index, the next invocation would publish the same assets again.
-        written?;
-        if published == 0 && images.uploaded.get() == 0 && !images.builds.running.get() {
+        index_is_written?;
+
+        let has_made_progress = published > 0 || images.uploaded.get() > 0 || images.builds.running.get();
+        if !has_made_progress {
             return Err(publishing.too_slow());
         }
         return respond(&Response { published, skipped, left, ..Response::default() });
     }
-    let stacks = payload.stacks.iter().zip(&needs).filter_map(|(stack, needs)| {
-        let error = publishing.error_of(needs).err()?;
+
+    // A stack that lacks an asset fails in its turn, with the error in this document.
+    let mut writes = Vec::new();
+    for (stack, needed) in payload.stacks.iter().zip(&needed_by_stack) {
+        let Err(error) = publishing.check_assets(needed) else { continue };
         let unpublished = UnpublishedAssets { execution: run.execution.clone(), error: error.cause() };
-        Some(async move { documents.write_of(stack, &unpublished).await })
-    });
-    let stacks = try_concurrently(UNLIMITED, stacks).await?;
+        writes.push(async move { documents.write_of(stack, &unpublished).await });
+    }
+    let stacks = try_concurrently(UNLIMITED, writes).await?;
     respond(&Response { done: true, published, skipped, left, stacks })
 }
 
@@ -144,28 +157,33 @@ fn addresses(invocation: &Invocation, assets: &Assets) -> BTreeSet<Address> {
     files.chain(assets.images.iter().map(|image| images::address(invocation, image))).collect()
 }
 
-/// Takes the marks off assets that nobody has used so far, and returns those that are being deleted.
-async fn keep(invocation: &Invocation, regions: BTreeSet<&Region>, assets: &Assets) -> Result<PublishAgain> {
+/// Removes the marks by which `collect-garbage` would delete these assets as unused. Returns those that it is deleting already.
+async fn protect_from_garbage_collection(
+    invocation: &Invocation,
+    regions: BTreeSet<&Region>,
+    assets: &Assets,
+) -> Result<PublishAgain> {
     let names = assets.names();
-    let keep = regions.into_iter().map(|region| async {
+    let requests = regions.into_iter().map(|region| async {
         match invocation.garbage.keep_published(region, &names).await {
             // An account in which cdkd only publishes assets has no state bucket, and nothing is marked there.
             Err(error) if error.code() == Code::BucketUnavailable => Ok(PublishAgain::default()),
             other => other,
         }
     });
-    let kept = try_concurrently(UNLIMITED, keep).await?;
-    Ok(kept.into_iter().fold(PublishAgain::default(), |mut all, more| {
-        all.assets.extend(more.assets);
-        all.after = all.after.max(more.after);
-        all
-    }))
+
+    let mut being_deleted = PublishAgain::default();
+    for of_region in try_concurrently(UNLIMITED, requests).await? {
+        being_deleted.assets.extend(of_region.assets);
+        being_deleted.after = being_deleted.after.max(of_region.after);
+    }
+    Ok(being_deleted)
 }
 
 /// Why an asset was not published.
 pub(crate) enum Stop {
     /// Time is short.
-    Late,
+    OutOfTime,
     Refused(Refusal),
 }
 
@@ -221,23 +239,23 @@ impl<'a> Publishing<'a> {
     }
 
     /// Whether this asset must not be started, because time is short, or because its storage refuses all assets.
-    fn is_over(&self, asset: &str, address: &Address) -> bool {
+    fn must_not_start(&self, asset: &str, address: &Address) -> bool {
         let closed = self.closed.borrow().get(&address.storage).cloned();
         if let Some(error) = closed {
             self.failed.borrow_mut().insert(address.clone(), error);
             return true;
         }
-        if self.is_late() {
-            self.ran_out_on(asset);
+        if self.is_out_of_time() {
+            self.note_out_of_time(asset);
         }
-        self.is_late()
+        self.is_out_of_time()
     }
 
-    fn ran_out_on(&self, asset: &str) {
+    fn note_out_of_time(&self, asset: &str) {
         self.slow.borrow_mut().get_or_insert_with(|| asset.to_owned());
     }
 
-    fn is_late(&self) -> bool {
+    fn is_out_of_time(&self) -> bool {
         self.invocation.left(self.margin).is_zero()
     }
 
@@ -277,7 +295,7 @@ impl<'a> Publishing<'a> {
     }
 
     /// Fails with the errors of those of these assets that could not be published.
-    fn error_of(&self, assets: &BTreeSet<Address>) -> Result<()> {
+    fn check_assets(&self, assets: &BTreeSet<Address>) -> Result<()> {
         let failed = self.failed.borrow();
         Error::all(distinct(assets.iter().filter_map(|address| failed.get(address))))
     }

@@ -87,7 +87,7 @@ impl<'a> Publishing<'a> {
 
     /// Lets S3 copy a file below a prefix, without reading it.
     async fn copy(&self, job: &Job<'a>, held: &SourceFile) {
-        if self.is_over(&job.file.name, &address(job.file)) {
+        if self.must_not_start(&job.file.name, &address(job.file)) {
             return;
         }
         let object = &held.object;
@@ -108,8 +108,8 @@ impl<'a> Publishing<'a> {
         let Some((first, held)) = jobs.first().and_then(|job| Some((job, sources(&job.body).next()?))) else {
             return;
         };
-        if self.is_late() {
-            return self.ran_out_on(&first.file.name);
+        if self.is_out_of_time() {
+            return self.note_out_of_time(&first.file.name);
         }
         let bytes = match self.source.fetch(self.invocation, held, span.offset, span.len).await {
             Ok(bytes) => bytes,
@@ -117,7 +117,7 @@ impl<'a> Publishing<'a> {
         };
         let bytes = &bytes;
         let writes = jobs.iter().map(|job| async move {
-            if self.is_over(&job.file.name, &address(job.file)) {
+            if self.must_not_start(&job.file.name, &address(job.file)) {
                 return;
             }
             // The semaphore is never closed.
@@ -136,13 +136,13 @@ impl<'a> Publishing<'a> {
     }
 
     async fn alone(&self, job: &Job<'a>) {
-        if self.is_over(&job.file.name, &address(job.file)) {
+        if self.must_not_start(&job.file.name, &address(job.file)) {
             return;
         }
         match self.stream(job).await {
             Ok(etag) => self.end(job, Ok(etag)).await,
             Err(Stop::Refused(refusal)) => self.end(job, Err(refusal)).await,
-            Err(Stop::Late) => self.ran_out_on(&job.file.name),
+            Err(Stop::OutOfTime) => self.note_out_of_time(&job.file.name),
         }
     }
 
@@ -178,8 +178,8 @@ impl<'a> Publishing<'a> {
         let refused = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
             let (pull, bytes, _place) = read?;
-            if self.is_late() {
-                return Err(Stop::Late);
+            if self.is_out_of_time() {
+                return Err(Stop::OutOfTime);
             }
             for n in pull.items.clone() {
                 let Some(held) = files.get(n).copied() else { continue };
