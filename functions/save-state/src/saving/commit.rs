@@ -65,14 +65,17 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut records = session.record().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
+
     // The write is left to the commit, which learns from it whether a setting of the stack has changed.
     if !plan.has_steps() && !plan.publishes {
         return records.save().await.map(drop);
     }
+
     // The revision has to exist before the record names it.
     if let Some(revision) = evaluation.revision_to_write(&plan, &records, records.revision().as_ref()) {
         invocation.state.revisions(&session.key).write(revision).await?;
     }
+
     publish::publish(&mut records, &plan, &evaluation);
     let before = importable(&records);
     if records.save().await? && before != importable(&records) {
@@ -107,26 +110,36 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         let (summary, stack, _) = Box::pin(abort::end_stack(invocation, &run, stack, error)).await?;
         return Ok(CommitResponse { summary, stack });
     }
-    let (saved, is_saved) = oneshot::channel();
+
     let documents = invocation.runs.documents(&run);
     let key = stack.key();
     let revisions = invocation.state.revisions(&key);
-    // The revisions are listed while the stack is entered.
+    let (record_saved, on_record_saved) = oneshot::channel();
+
+    // The revisions are listed while the lock and the record are read.
     let listing = revisions.list().shared();
-    let work = Session::work_and_close(invocation, &run, &stack, async |session| {
+    let start_listing = async {
+        if run.operation == RunOperation::Deploy {
+            let _awaited_later = listing.clone().await;
+        }
+    };
+
+    let save_and_unlock = Session::work_and_close(invocation, &run, &stack, async |session| {
         // If the journal still ends where the step before left it, no earlier try of this commit has entered the stack.
         if stack.journal != Some(session.found.next)
             && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await?
         {
             return Ok(earlier);
         }
+
         let records = session.record().await?;
         let (ended, obsolete) = if run.operation == RunOperation::Destroy {
-            (Box::pin(destroyed(session, documents, &stack, records)).await?, Vec::new())
+            (Box::pin(commit_destroy(session, documents, &stack, records)).await?, Vec::new())
         } else {
-            Box::pin(deployed(session, documents, &stack, records, cleaned, listing.clone())).await?
+            Box::pin(commit_deploy(session, documents, &stack, records, cleaned, listing.clone())).await?
         };
-        let _sent = saved.send(());
+        let _sent = record_saved.send(());
+
         let (stack, deleted) =
             futures::join!(documents.write_of(&stack, &ended), revisions.delete(&obsolete));
         if let Err(error) = deleted {
@@ -134,25 +147,24 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         }
         Ok((ended, stack?))
     });
-    // The others need not wait until the stack is unlocked. If this fails, the step `signal` tells them.
-    let signal = async {
-        if let (Ok(()), Some(turn)) = (is_saved.await, &turn) {
+
+    // The stacks that wait for this one need not wait until it is unlocked. If this fails, the step `signal` tells them.
+    let wake_waiting_stacks = async {
+        if let (Ok(()), Some(turn)) = (on_record_saved.await, &turn) {
             let _signalled = Box::pin(turn.signal(invocation, &run, &stack, cleaned)).await;
         }
     };
-    let committed = documents.while_reading_ahead(&stack, |name| name != StackAssets::NAME, Box::pin(work));
-    let list = async {
-        if run.operation == RunOperation::Deploy {
-            let _listed = listing.clone().await;
-        }
-    };
-    let (committed, (), ()) = futures::join!(committed, signal, list);
+
+    let is_needed = |document: &str| document != StackAssets::NAME;
+    let committed = documents.while_reading_ahead(&stack, is_needed, Box::pin(save_and_unlock));
+    let (committed, (), ()) = futures::join!(committed, wake_waiting_stacks, start_listing);
+
     let (ended, stack) = match committed {
         Err(error) if error.code() == Code::LockLostError => {
             // An earlier try has finished the commit, or nearly, but its response was lost.
             let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await? else { return Err(error) };
             let nonce = stack.nonce.as_deref().unwrap_or_default();
-            unlock_stack(invocation, &stack.key(), &run.execution, nonce).await?;
+            unlock_stack(invocation, &key, &run.execution, nonce).await?;
             earlier
         }
         other => other?,
@@ -160,6 +172,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     Ok(CommitResponse { summary: ended.summary, stack })
 }
 
+/// Returns the error with which the stack has to end, if an alarm has interrupted or undone its deploy.
 async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Option<Error>> {
     if !stack.documents.contains_key(Undone::NAME) {
         return Ok(stack.documents.contains_key(Interrupted::NAME).then(error_of_stack));
@@ -169,8 +182,9 @@ async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef)
     Ok(Some(Error::from_cause(&undone.error)))
 }
 
-/// Returns how the stack has ended, and the revisions and templates that it no longer needs. `listing` has those of the stack itself.
-async fn deployed(
+/// Saves the records after a deploy. Returns how the stack has ended, and the revisions and templates that it no longer needs.
+/// `listing` gives those that are stored for the stack itself, without its nested stacks.
+async fn commit_deploy(
     session: &Session,
     documents: RunDocuments<'_>,
     stack: &StackRef,
@@ -179,46 +193,55 @@ async fn deployed(
     listing: impl Future<Output = Result<Vec<StoredObject>>>,
 ) -> Result<(Ended, Vec<StoredObject>)> {
     let key = &session.key;
+    let execution = session.run.execution.clone();
     let (config, begun, steps) = futures::try_join!(
         documents.read::<RunConfig>(),
         documents.read_of::<Begun>(stack),
         steps(documents, stack),
     )?;
+
+    // So far the records change only in memory.
     let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
     let plan = &planned.plan;
     let mut warnings = commit::warnings(plan, &planned.stack, &evaluation, &records.record, &steps);
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
     let without_handlers = !begun.may_call_handlers(plan);
-    if planned.stack.inputs.config.reason.leaves() && cleaned && !left_over {
-        warnings.extend(remove(session, &mut records).await?);
+
+    // A stack that is pruned, or whose resources have all moved away, ends once nothing is left to delete.
+    let leaves_app = planned.stack.inputs.config.reason.leaves();
+    if leaves_app && cleaned && !left_over {
+        warnings.extend(delete_records(session, &mut records).await?);
+
         let counts = Some(plan.counts_after(&records.record, &steps));
         let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
         let report = StackReport { warnings, steps, ..StackReport::default() };
-        return Ok((
-            Ended { execution: session.run.execution.clone(), summary, report, without_handlers },
-            Vec::new(),
-        ));
+        return Ok((Ended { execution, summary, report, without_handlers }, Vec::new()));
     }
-    let migrated = begun.migrated();
+
+    // The revision has to exist before the record names it.
     let revisions = session.invocation.state.revisions(key);
-    // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
-    let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
-    let nested = async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
-    let saved = async {
+    let migrated = begun.migrated();
+    let saving = async {
         if let Some(revision) = evaluation.revision_to_write(plan, &records, begun.revision.as_ref()) {
             revisions.write(revision).await?;
         }
         save(session, &mut records, migrated.is_some(), &mut warnings).await
     };
-    let (changed, own, nested) = futures::join!(saved, listing, nested);
+
+    // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
+    let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
+    let listing_of_nested =
+        async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
+    let (changed, own, nested) = futures::join!(saving, listing, listing_of_nested);
     let changed = changed?;
     let obsolete = revisions.obsolete_after_success([own?, nested?].concat(), &records).await?;
+
     let summary =
         Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = stabilizing_resources(&records.record);
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
-    Ok((Ended { execution: session.run.execution.clone(), summary, report, without_handlers }, obsolete))
+    Ok((Ended { execution, summary, report, without_handlers }, obsolete))
 }
 
 /// Saves the records, and updates what is derived from them. Returns whether more has changed than revision and provenance.
@@ -228,24 +251,27 @@ async fn save(
     is_migrated: bool,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
-    let before = importable(records);
+    let exports_before = importable(records);
     let found = records.all_stored().clone();
-    // The schedule is told before the record is saved. A retry after that would find no change to save.
+
+    // The schedule that follows resources which have not stabilized is told before the record is saved. A retry after that would find no change to save.
     stabilization::note(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {
         // The first deploy after an upgrade raises the version of a record, even if nothing else changes.
         records.rewrite().await?;
     }
+
     // `publish` may have failed to update the index. If this fails again, there is a warning.
-    let exports = !(before.is_empty() && importable(records).is_empty());
-    if exports && (changed || is_migrated) {
+    let concerns_index = !exports_before.is_empty() || !importable(records).is_empty();
+    if concerns_index && (changed || is_migrated) {
         warnings.extend(records.index().await);
     }
     Ok(changed && records.differs_besides_revision(&found))
 }
 
-async fn destroyed(
+/// Deletes the records after a destroy. If resources are left in them, it saves them and fails.
+async fn commit_destroy(
     session: &Session,
     documents: RunDocuments<'_>,
     stack: &StackRef,
@@ -258,16 +284,19 @@ async fn destroyed(
         steps(documents, stack)
     )?;
     let plan = plan.into_plan();
+
     if let Err(error) = check_destroyed(key, &records.record) {
         records.save().await?;
         return Err(error);
     }
-    let of_index = remove(session, &mut records).await?;
-    let counts = Some(plan.counts_after(&records.record, &steps));
+    let warning_of_index = delete_records(session, &mut records).await?;
+
     let mut warnings = plan.warnings.clone();
     warnings.extend(plan.retained_unreported(&records.record, &steps));
     warnings.extend(steps.iter().filter_map(|step| step.warning.clone()));
-    warnings.extend(of_index);
+    warnings.extend(warning_of_index);
+
+    let counts = Some(plan.counts_after(&records.record, &steps));
     let summary = StackSummary { counts, ..StackSummary::new(key, Outcome::Destroyed) };
     let report = StackReport { warnings, steps, ..StackReport::default() };
     let without_handlers = !begun.may_call_handlers(&plan);
@@ -275,7 +304,7 @@ async fn destroyed(
 }
 
 /// Deletes the revisions and records of an empty stack. Returns a warning if the index still has its exports.
-async fn remove(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
+async fn delete_records(session: &Session, records: &mut StackRecordStore) -> Result<Option<String>> {
     // The revisions are deleted before the record, because a next run finds them through it.
     let revisions = session.invocation.state.revisions(&session.key);
     if session.run.operation == RunOperation::Destroy {
@@ -284,6 +313,7 @@ async fn remove(session: &Session, records: &mut StackRecordStore) -> Result<Opt
         // The history stays, so that a rollback can bring the stack back.
         revisions.delete_all_but_history().await?;
     }
+
     records.delete().await?;
     Ok(records.index().await)
 }
