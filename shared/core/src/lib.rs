@@ -1,9 +1,12 @@
 //! The domain of cdkd: names, values, assemblies, templates, records, plans and the protocol between runs.
 //!
-//! Everything here is a plain function of its arguments. There is no AWS SDK, no async runtime, no clock, no
-//! randomness, no environment and no printing; `clippy.toml` refuses such calls. Callers pass in the time as
-//! milliseconds since 1970, and random bytes and documents as values. Effects are returned as values, and the
-//! callers carry them out.
+//! There is no AWS SDK, no async runtime, no clock, no randomness, no environment and no printing; `clippy.toml` refuses such calls.
+//! Callers pass in the time as milliseconds since 1970, and random bytes and documents as values. The core gets its effects in three
+//! ways:
+//!
+//! - Most of it is plain functions of their arguments, which return decisions.
+//! - The [`protocol`] of locks and journals returns one effect at a time as a value, and its caller carries that out.
+//! - The [`lifecycle`] of resources, and the searches in the log of deploys, are `async` and call a trait that their caller implements.
 
 pub mod assembly;
 pub mod assets;

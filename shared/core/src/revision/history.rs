@@ -1,7 +1,8 @@
 //! The history of a stack has an entry for each run that has begun to change it. `docs/history.md` describes it.
 //!
-//! A run writes its entry before its first change, and never again. The key names the revision that the run has found. So a listing
-//! tells which revision a stack had at any time, whether the runs have succeeded, failed or died.
+//! A run writes its entry before its first change. It writes it again in the turn of the stack if resources have moved before that, and
+//! once more if it rolls the stack back. The key stays the same, and names the revision that the run has found. So a listing tells
+//! which revision a stack had at any time, whether the runs have succeeded, failed or died.
 
 use std::collections::BTreeSet;
 use std::fmt;
