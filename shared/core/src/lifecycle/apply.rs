@@ -86,10 +86,12 @@ impl<'d> Deploy<'d> {
         let logical_id = step.logical_id.as_str();
         let continues_create = step.operation == Operation::Create && engine.has_open_call(logical_id);
         let has_begun_early = self.has_early_call(logical_id);
-        // The error is kept for now. A denied replacement may be allowed below, and a failed undo may be only
-        // a warning.
-        let failed = match engine.recover_calls(logical_id, true).await {
+
+        // An earlier invocation may have left a call. Its error is kept for now, because a denied replacement may be allowed below, and
+        // a failed undo may be only a warning.
+        let earlier_failure = match engine.recover_calls(logical_id, true).await {
             Ok(End::Later) => return Ok(StepEnd::Later),
+            Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
                 // Other steps may have used the unfinished resource. The next invocation goes through all steps again, so they
                 // get the values of the second try.
@@ -97,72 +99,91 @@ impl<'d> Deploy<'d> {
                 engine.interrupt();
                 return Ok(StepEnd::Later);
             }
-            end => end.err(),
+            Err(error) => Some(error),
         };
-        let (_, resource) = self.tree.resource(logical_id).ok_or_else(|| {
+
+        let Some((_, resource)) = self.tree.resource(logical_id) else {
             let message = format!("the plan has a step for `{logical_id}`, the template does not");
-            Error::new(Code::InternalError, message)
-        })?;
-        if self.tree.stack(logical_id).is_ok() {
-            failed.map_or(Ok(()), Err)?;
-            return self.nested(step, resource).await;
-        }
-        let target = self.target(step, resource).await;
-        let was_denied = failed.as_ref().is_some_and(|error| Fault::of(error) == Fault::ReplacementDenied);
-        let refusal = failed.clone().filter(|error| Fault::of(error) == Fault::NotUpdatable);
-        if let Some(error) = failed
-            && !was_denied
-            && refusal.is_none()
-        {
-            return match (engine.resource(logical_id), target) {
-                (Some(state), Ok(Some(target))) => self.fail_update(&target, &state, error).await,
-                _ => Err(error),
+            return Err(Error::new(Code::InternalError, message));
+        };
+        let is_nested_stack = self.tree.stack(logical_id).is_ok();
+        if is_nested_stack {
+            return match earlier_failure {
+                Some(error) => Err(error),
+                None => self.record_nested_stack(step, resource).await,
             };
         }
+
+        // Two failures of the earlier call lead to a replacement. Any other ends the step.
+        let target = self.target(step, resource).await;
+        let mut replacement_was_denied = false;
+        let mut refused_update = None;
+        if let Some(error) = earlier_failure {
+            match Fault::of(&error) {
+                Fault::ReplacementDenied => replacement_was_denied = true,
+                Fault::NotUpdatable => refused_update = Some(error),
+                _ => {
+                    let (Some(state), Ok(Some(target))) = (engine.resource(logical_id), target) else {
+                        return Err(error);
+                    };
+                    return self.fail_update(&target, &state, error).await;
+                }
+            }
+        }
+
         let Some(mut target) = target? else { return Ok(StepEnd::TooEarly) };
         Box::pin(self.compare_masked_values(step, &target)).await?;
-        if was_denied {
+        if replacement_was_denied {
             target = self.replaceable(step, &target).await?;
         }
-        let starts_instances = facts(target.type_name()).starts_instances;
+
+        // An instance that boots before IAM knows its permissions does not try again.
         let is_changed = matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
-        if starts_instances && is_changed && target.has_new_permissions {
+        if facts(target.type_name()).starts_instances && is_changed && target.has_new_permissions {
             engine.wait_for_permissions().await;
         }
+
         // Two logical ids can stand for one physical resource. Locking the present and the wanted identities
         // keeps their steps from running at the same time.
         let mut wanted = identity::described(target.type_name(), &target.desired);
-        wanted.extend(
-            engine.resource(logical_id).iter().flat_map(|state| identity::embedded(state, &target.desired)),
-        );
-        let identities = wanted
-            .into_iter()
-            .map(|physical| physical.identity)
-            .chain(engine.identities_of(logical_id))
-            .collect();
+        if let Some(state) = engine.resource(logical_id) {
+            wanted.extend(identity::embedded(&state, &target.desired));
+        }
+        let wanted_identities = wanted.into_iter().map(|physical| physical.identity);
+        let identities = wanted_identities.chain(engine.identities_of(logical_id)).collect();
         let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Later) };
-        let end = match refusal {
+
+        let end = match refused_update {
             Some(error) => {
                 let Some(state) = engine.resource(logical_id) else { return Err(error) };
                 Box::pin(self.replace_or_fail(step, &target, &state, error)).await?
             }
             None => self.converge(step, &target, resource).await?,
         };
+
+        // The recovered call has done all the work, which still counts as the create of this step.
         if continues_create && end == StepEnd::Unchanged {
             return Ok(StepEnd::Did(Work::Create));
         }
-        let states = step.before.as_ref().zip(engine.resource(logical_id));
-        if step.may_replace
-            && end != StepEnd::Did(Work::Replace)
-            && states.is_some_and(|(old, new)| old.is_replaced_by(&new))
-        {
-            // Only the response, such as that of a handler, has shown the replacement. The old resource is
-            // there until the clean-up.
-            self.allow_replacement(step).await?;
-            self.note_creation(logical_id).await?;
-            return Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end });
+        self.note_unannounced_replacement(step, end).await
+    }
+
+    /// Ends a step in which only the response, such as that of a handler, may have shown a replacement. The old resource is there until
+    /// the clean-up.
+    async fn note_unannounced_replacement(&self, step: &Step, end: StepEnd) -> Result<StepEnd> {
+        if !step.may_replace || end == StepEnd::Did(Work::Replace) {
+            return Ok(end);
         }
-        Ok(end)
+        let (Some(old), Some(new)) = (&step.before, self.engine.resource(&step.logical_id)) else {
+            return Ok(end);
+        };
+        if !old.is_replaced_by(&new) {
+            return Ok(end);
+        }
+
+        self.allow_replacement(step).await?;
+        self.note_creation(&step.logical_id).await?;
+        Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end })
     }
 
     /// Notes that this run has created the resource that a handler has put in the place of an imported one.
@@ -176,38 +197,51 @@ impl<'d> Deploy<'d> {
         Ok(())
     }
 
+    /// Compares the resource on record with its target, and does what that takes. The plan may have foreseen more, but not less.
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
         let engine = self.engine;
         if step.operation == Operation::Adopt {
             return engine.adopt(step, target, self.run, self.adoption).await;
         }
+
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
         finish!(engine.discard_unfinished(target.logical_id).await?);
-        let making = if step.before.is_some() { Work::Replace } else { Work::Create };
+        let work_if_new = if step.before.is_some() { Work::Replace } else { Work::Create };
+
+        // The plan may take a resource of an earlier deploy into use again.
         if let Some(earlier) = Box::pin(self.planned_return(step, target)).await? {
             let current = engine.resource(target.logical_id);
-            return Ok(Box::pin(engine.take_back(target, earlier, current.as_ref())).await?.did(making));
+            let end = Box::pin(engine.take_back(target, earlier, current.as_ref())).await?;
+            return Ok(end.did(work_if_new));
         }
+
         let Some(state) = engine.resource(target.logical_id) else {
-            return Ok(self.create(step, target, None).await?.did(making));
+            return Ok(self.create(step, target, None).await?.did(work_if_new));
         };
         if state.resource_type() != target.type_name() {
-            return Ok(self.create(step, target, Some(&state)).await?.did(making));
+            return Ok(self.create(step, target, Some(&state)).await?.did(work_if_new));
         }
+
+        // An earlier invocation of this run has tried in vain to undo a failed update.
         if state.failed_undo() == Some(&engine.settings.budget.nonce) && is_only_undo(&state, target) {
-            // An earlier invocation of this run has tried it.
             return Ok(StepEnd::Unchanged);
         }
-        let state = engine.confirm(&RecordedResource::live(target.logical_id, &state)).await?;
-        let Some(state) = state else { return Ok(self.create(step, target, None).await?.did(making)) };
+
+        // A delete that has failed may have removed the resource after all.
+        let Some(state) = engine.confirm(&RecordedResource::live(target.logical_id, &state)).await? else {
+            return Ok(self.create(step, target, None).await?.did(work_if_new));
+        };
         if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
             return Ok(end);
         }
+
         // The comparison keeps a repeated invocation from replacing the new resource once more.
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&state)) {
             return self.replace(step, target, &state).await;
         }
+
         match target.required_change(&state) {
+            // Only the record changes, for example for another `DeletionPolicy`.
             RequiredChange::Same if plan::differs_on_record(&state, resource, &target.dependencies) => {
                 Ok(engine.change(vec![put(target.logical_id, target.noted(&state))]).await?.did(Work::Note))
             }
@@ -220,18 +254,23 @@ impl<'d> Deploy<'d> {
         }
     }
 
+    /// Updates a resource. A target that `may_be_imported` must not be replaced by its provider until that is allowed.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.updater(target, state, &target.patch(state)));
+
+        // The recursion ends, because `replaceable` clears `may_be_imported`.
         if target.may_be_imported && engine.ask(|| provider.replaces_in_place(state, &target.desired)).await?
         {
-            // The recursion ends, because `replaceable` clears `may_be_imported`.
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, state)).await;
         }
+
         let error = match engine.update(target, state).await {
             Ok(end) => return Ok(end.did(Work::Update)),
             Err(error) => error,
         };
+
+        // Only the refusal has shown that the provider needs a replacement.
         if target.may_be_imported && Fault::of(&error) == Fault::ReplacementDenied {
             let state = engine.resource(target.logical_id).unwrap_or_else(|| state.clone());
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
@@ -256,8 +295,10 @@ impl<'d> Deploy<'d> {
         if Fault::of(&error) != Fault::NotUpdatable || !is_explained || is_only_undo(state, target) {
             return self.fail_update(target, state, error).await;
         }
+
         // If a fixed name prevents the replacement, the refusal of the update is the error to report.
         plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
+
         // An earlier try of the update may have changed something.
         self.replace(step, target, engine.resource(target.logical_id).as_ref().unwrap_or(state)).await
     }
@@ -285,6 +326,7 @@ impl<'d> Deploy<'d> {
                 .hint(hint)
                 .detail("logicalId", step.logical_id.as_str()));
         }
+
         if step.refuses_replacement {
             let name = format!("{}.{}", self.engine.key().stack, step.logical_id);
             let message = format!(
@@ -295,6 +337,7 @@ impl<'d> Deploy<'d> {
                 .hint(format!("take the change back, or allow the loss with `--allow-data-loss {name}`"))
                 .detail("logicalId", step.logical_id.as_str()));
         }
+
         plan::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
@@ -311,6 +354,7 @@ impl<'d> Deploy<'d> {
         old: &ResourceState,
     ) -> Result<StepEnd> {
         self.allow_replacement(step).await?;
+
         let is_deleted_first = plan::is_deleted_first(target.policy_for_old(), old, target.type_name());
         if is_deleted_first {
             let policy = plan::replacement_policy(target.policy_for_old(), old, target.type_name());
@@ -318,6 +362,7 @@ impl<'d> Deploy<'d> {
                 self.engine.dispose(&RecordedResource::live(target.logical_id, old), policy).await?.end()
             );
         }
+
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
     }
 
@@ -329,6 +374,8 @@ impl<'d> Deploy<'d> {
         if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(state, target) {
             return Err(error);
         }
+
+        // What a handler or CloudFormation has done cannot be read.
         if !choose(Subject::Existing(state)).is_opaque() {
             let Ok(Some(live)) = engine.live_model(state, &engine.identifier(state)).await else {
                 return Err(error);
@@ -337,6 +384,7 @@ impl<'d> Deploy<'d> {
                 return Err(error);
             }
         }
+
         let mut state = target.noted(state);
         state.note_failed_undo(&engine.settings.budget.nonce);
         let message = format!(
@@ -348,16 +396,18 @@ impl<'d> Deploy<'d> {
     }
 
     /// Writes the properties and the outputs of a nested stack to its state, after the resources in it have been deployed.
-    async fn nested(&self, step: &Step, resource: &Resource) -> Result<StepEnd> {
+    async fn record_nested_stack(&self, step: &Step, resource: &Resource) -> Result<StepEnd> {
         let path = step.logical_id.as_str();
         let stack_id = self.plan.nested.get(path).ok_or_else(|| {
             Error::new(Code::InternalError, format!("the plan has no id for the nested stack `{path}`"))
         })?;
+
         let before = self.engine.resource(path).filter(|state| !state.is_unfinished());
         let mut state = before.clone().unwrap_or_else(|| ResourceState::new(NESTED, stack_id));
         let (properties, outputs) = self
             .evaluate(|known| Ok((self.tree.properties(path, known)?, self.tree.attributes(path, known)?)))
             .await?;
+
         let place = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
         let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).place(&place));
         let desired = stored(properties)?;
@@ -367,12 +417,14 @@ impl<'d> Deploy<'d> {
         state.set_attributes(
             outputs.into_iter().map(|(name, value)| Ok((name, stored(value)?))).collect::<Result<_>>()?,
         );
+
         state.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
         state.set_deletion_policy(resource.deletion_policy);
         state.set_update_replace_policy(resource.update_replace_policy);
         if let Some(adoption) = self.adoption {
             state.set_protected(adoption.stack.protected.contains(path));
         }
+
         if before.as_ref() == Some(&state) {
             return Ok(StepEnd::Unchanged);
         }
@@ -389,14 +441,16 @@ impl<'d> Deploy<'d> {
         let logical_id = step.logical_id.as_str();
         let by_type = choose(Subject::Type(&resource.type_name));
         let schema = schema_of(&resource.type_name)?;
-        let (path, own) = parts(logical_id);
-        let place = TemplateLocation::stack(self.tree.stack(path)?.key.stack.as_str()).at(own);
+        let (path, id_in_template) = parts(logical_id);
+        let place = TemplateLocation::stack(self.tree.stack(path)?.key.stack.as_str()).at(id_in_template);
         let (node, tags) = self
             .evaluate(|known| Ok((self.tree.properties(logical_id, known)?, self.tree.tags(path, known)?)))
             .await?;
+
         let has_remained = step.before.as_ref().is_some_and(|state| Address::of(state).is_some());
         let remains = self.adoption.is_some() || has_remained && step.operation != Operation::Replace;
         plan::check_service_only(&resource.type_name, &node, remains).map_err(|error| error.place(&place))?;
+
         let dependencies = self.needs.get(logical_id).cloned().unwrap_or_default();
         let is_unfinished = |id: &String| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
         let (body, placeholders) = match SecretPlaceholders::of(&node) {
@@ -404,8 +458,10 @@ impl<'d> Deploy<'d> {
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
             Err(reason) => return Err(not_known(&reason).place(&place)),
         };
+
         let mut body = plan::with_stack_tags(&schema, body, &tags);
         schema::coerce(&schema, &mut body);
+
         Ok(Some(Target {
             logical_id,
             by_type,
@@ -446,6 +502,7 @@ impl<'d> Deploy<'d> {
             if self.engine.host.look_up(self.tree.lookups()).await? {
                 continue;
             }
+
             match evaluated {
                 Err(error) if self.read_attributes(&error).await? => {}
                 evaluated => return evaluated,
@@ -463,6 +520,7 @@ impl<'d> Deploy<'d> {
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
             let (Some(live), Some(schema)) = (live, schema::lookup(state.resource_type())) else { continue };
             let mut found = attributes(&schema, &live);
+
             // By now, an empty list is the response. Attributes that are also properties are kept only if they are needed.
             let top = name.split('.').next().unwrap_or_default();
             if let Some(value) =
@@ -470,6 +528,7 @@ impl<'d> Deploy<'d> {
             {
                 found.insert(top.to_owned(), value.clone());
             }
+
             // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
             found.extend(state.attributes());

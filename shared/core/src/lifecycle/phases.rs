@@ -46,7 +46,7 @@ pub enum Worked {
 }
 
 impl Worked {
-    pub(super) fn by(end: End, deletes: usize) -> Self {
+    pub(super) fn from_end(end: End, deletes: usize) -> Self {
         match end {
             End::Done => Self::Done { deletes },
             End::Later => Self::More { deletes },
@@ -86,9 +86,11 @@ impl Deploy<'_> {
         check: MacroCheck,
     ) -> Result<End> {
         let Some(expansion) = expansion else { return Ok(End::Done) };
-        let evaluated = self
-            .evaluate(|known| self.tree.scope(path, known, |scope| Ok(expansion.confirmation(scope, check))));
-        match evaluated.await? {
+
+        let confirmation = self
+            .evaluate(|known| self.tree.scope(path, known, |scope| Ok(expansion.confirmation(scope, check))))
+            .await?;
+        match confirmation {
             Some(confirmation) => self.engine.host.confirm_macros(&confirmation).await,
             None => Ok(End::Done),
         }
@@ -103,12 +105,12 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
-        Ok(match Box::pin(self.apply_or_undo(tree, plan, options)).await? {
-            Worked::Failed(error, left) => {
-                Worked::Failed(Box::pin(self.with_missing_resource(plan, error)).await, left)
-            }
-            worked => worked,
-        })
+        let worked = Box::pin(self.apply_or_undo(tree, plan, options)).await?;
+        let Worked::Failed(error, state) = worked else { return Ok(worked) };
+
+        // The cause may be a resource that somebody has deleted by hand. Then the error says so.
+        let error = Box::pin(self.with_missing_resource(plan, error)).await;
+        Ok(Worked::Failed(error, state))
     }
 
     async fn apply_or_undo(
@@ -117,32 +119,42 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
+        // An earlier stack of the run has changed IAM permissions, which take time to spread.
         if plan.follows_permissions {
             self.permissions_changed.set(self.host.now());
         }
+
+        // An earlier invocation may have begun the rollback already.
         if let Some(cause) = options.cause_of_rollback() {
             return self.undo_or_wait(plan, options, Error::from_cause(cause)).await;
         }
+
         // Nested stacks are put on record before anything is created in them.
         let nested = begin_nested(plan, &self.record());
         self.change(nested).await?;
 
-        if options.rollback && plan.applies.iter().any(|step| step.before.is_some()) {
-            let slow = plan.applies.iter().filter(|step| is_slow_create(step));
-            self.dispensable.replace(slow.map(|step| step.id.clone()).collect());
+        // After a failure, the earlier version is restored without waiting for slow creates.
+        let has_earlier_version = plan.applies.iter().any(|step| step.before.is_some());
+        if options.rollback && has_earlier_version {
+            let slow_creates = plan.applies.iter().filter(|step| is_slow_create(step));
+            self.dispensable.replace(slow_creates.map(|step| step.id.clone()).collect());
         }
         let applied = self.apply_steps(tree, plan, options).await;
         self.dispensable.take();
 
-        let error = match applied {
-            Ok(End::Done) => {
-                return Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() });
-            }
-            Ok(End::Later) => return Ok(Worked::More { deletes: 0 }),
-            Err(error) => error,
-        };
+        match applied {
+            Ok(End::Done) => Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() }),
+            Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
+            Err(error) => self.handle_failure(plan, options, error).await,
+        }
+    }
+
+    /// Goes on after a step has failed: with a rollback, or by leaving the stack as it is.
+    async fn handle_failure(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
         match after_failure(&error, options.rollback) {
+            // The invocation itself fails, and Step Functions may try it again.
             AfterFailure::Raise => Err(error),
+            AfterFailure::RollBack => self.undo_or_wait(plan, options, error).await,
             AfterFailure::Fail => {
                 let unfinished = unfinished_resources(&self.record());
                 for logical_id in unfinished {
@@ -150,19 +162,20 @@ impl Engine<'_> {
                 }
                 Ok(Worked::Failed(error, UnfinishedState::Failed))
             }
-            AfterFailure::RollBack => self.undo_or_wait(plan, options, error).await,
         }
     }
 
-    /// Rolls the stack back, unless later stacks may have built on it already.
+    /// Rolls the stack back, unless later stacks may have built on it already. These have to undo their early creates first.
     async fn undo_or_wait(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
-        if plan.offers.is_none() || !Safeguard::UndoEarlyCreatesFirst.is_on() {
-            let scope =
-                if error.code() == Code::AlarmTriggered { UndoScope::Restore } else { UndoScope::Whole };
-            return self.roll_back(plan, options, error, scope).await;
+        let has_early_consumers = plan.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
+        if has_early_consumers {
+            self.note_rollback(options, &error).await?;
+            return Ok(Worked::AwaitsConsumers(error));
         }
-        self.note_rollback(options, &error).await?;
-        Ok(Worked::AwaitsConsumers(error))
+
+        // After an alarm, all stacks are restored before any of them deletes its new resources.
+        let scope = if error.code() == Code::AlarmTriggered { UndoScope::Restore } else { UndoScope::Whole };
+        self.roll_back(plan, options, error, scope).await
     }
 
     /// Stores the decision for a rollback, so that a later invocation goes on with it and does not apply the plan again.
@@ -181,23 +194,24 @@ impl Engine<'_> {
         error: Error,
         scope: UndoScope,
     ) -> Result<Worked> {
-        let goes_on = options.cause_of_rollback().is_some();
+        let is_resumed = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
 
         let plan = self.with_respelled_values(plan);
-        match Box::pin(Rollback::new(self, &plan, options.restoration, scope).run(goes_on)).await {
+        match Box::pin(Rollback::new(self, &plan, options.restoration, scope).run(is_resumed)).await {
             Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
-            Err(second) if is_raised(&second) => Err(second),
+            Err(rollback_error) if is_raised(&rollback_error) => Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
             _ if scope == UndoScope::Restore => Ok(Worked::Restored(error)),
             Ok(End::Done) => Ok(Worked::Failed(error, UnfinishedState::RolledBack)),
             // The first error is the one reported. What could not be undone is on record as it is.
-            Err(second) => {
-                Ok(Worked::Failed(error.detail("rollback", second.cause()), UnfinishedState::Failed))
+            Err(rollback_error) => {
+                Ok(Worked::Failed(error.detail("rollback", rollback_error.cause()), UnfinishedState::Failed))
             }
         }
     }
 
+    /// Creates and updates the resources of a plan, each as soon as those that it needs allow. After a failure, no further one begins.
     pub(super) async fn apply_steps(
         &self,
         tree: &StackTree<'_>,
@@ -205,54 +219,61 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
-        let early_needs = plan::early_needs(&plan.applies, |id| tree.depends_on(id));
-        let stabilize_later = if options.wait == Wait::Settled {
-            BTreeSet::new()
-        } else {
-            // An importer waits by itself, unless it is a stack of CloudFormation.
+        let needs_by_step = plan::early_needs(&plan.applies, |id| tree.depends_on(id));
+
+        // Unless the run waits for everything, some resources may still be stabilizing when it ends.
+        let mut stabilize_later = BTreeSet::new();
+        if options.wait != Wait::Settled {
+            // An importer waits by itself, unless it is a stack of CloudFormation, which reads from the proxy stack.
             let root = tree.stack("")?;
             let awaited = if plan.proxy.is_some() {
                 exported_resources(&root.template, &root.conditions)
             } else {
                 BTreeSet::new()
             };
-            plan::stabilize_later(&plan.applies, &early_needs, &awaited)
-        };
+            stabilize_later = plan::stabilize_later(&plan.applies, &needs_by_step, &awaited);
+        }
         let deploy = Deploy { stabilize_later, ..Deploy::new(self, tree, plan, options)? };
+
         self.host.check_alarms().await?;
         if self.wait_for_imports(&plan.imports).await? == End::Later {
             return Ok(End::Later);
         }
         Box::pin(self.heal_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
+
+        // Later stacks that start early are offered the values of this one as its resources come into being.
         let offers = Offers::begin(&deploy).await?;
-        let steps =
-            plan.applies.iter().zip(early_needs).map(|(step, needs)| (step.id.clone(), needs, step.weight));
         let expansions = Expansion::kept_in(tree);
-        let apply = async |id: &str| {
+        let apply_step = async |id: &str| {
             self.host.check_alarms().await?;
             let step = plan.step(id)?;
+
             let (path, _) = parts(&step.logical_id);
             if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later {
                 return Ok(StepEnd::Later);
             }
+
             let end = deploy.apply(step).await?;
             offers.after(step, end).await?;
             Ok(end)
         };
-        let end = self.run(OtherSteps::Stop, steps, apply).await?;
-        // This checks that the outputs can be published, and reads attributes that only they use.
-        if end == End::Done {
-            for (path, _) in tree.stacks() {
-                // A template without steps may have had some if its macros had known the values.
-                if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later
-                {
-                    return Ok(End::Later);
-                }
-                deploy.evaluate(|known| tree.outputs(path, known)).await?;
-            }
+        let steps =
+            plan.applies.iter().zip(needs_by_step).map(|(step, needs)| (step.id.clone(), needs, step.weight));
+        if self.run(OtherSteps::Stop, steps, apply_step).await? == End::Later {
+            return Ok(End::Later);
         }
-        Ok(end)
+
+        for (path, _) in tree.stacks() {
+            // A template without steps may have had some if its macros had known the values.
+            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later {
+                return Ok(End::Later);
+            }
+
+            // This checks that the outputs can be published, and reads attributes that only they use.
+            deploy.evaluate(|known| tree.outputs(path, known)).await?;
+        }
+        Ok(End::Done)
     }
 
     /// Carries out the steps of a destroy.
@@ -270,9 +291,10 @@ impl Engine<'_> {
         self.retry_deletes_while_in_use(&plan.deletes).await?;
         self.expect_deletes(&plan.deletes);
         self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
+
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
         let end = self.run(OtherSteps::GoOn, steps, async |id| delete(plan.step(id)?).await).await?;
-        Ok(Worked::by(end, plan.deletes.len()))
+        Ok(Worked::from_end(end, plan.deletes.len()))
     }
 
     /// Lets deletes be repeated while something still uses their resources, if AWS frees one of these late (requirement P27).

@@ -93,7 +93,7 @@ impl Engine<'_> {
             }
             Ok(self.discard_unfinished(id).await?.did(Work::Recover))
         });
-        Ok(Worked::by(end.await?, 0))
+        Ok(Worked::from_end(end.await?, 0))
     }
 
     /// Takes a resource off the record if AWS says that it does not exist. Otherwise the record stays as it is, and so does a saved plan.

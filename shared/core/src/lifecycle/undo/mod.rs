@@ -76,23 +76,23 @@ impl<'r> Rollback<'r> {
         }
     }
 
-    /// Brings the stack back to the resource states that it had before this run. `goes_on` says whether an
+    /// Brings the stack back to the resource states that it had before this run. `is_resumed` says whether an
     /// earlier invocation has begun with it.
-    pub async fn run(&self, goes_on: bool) -> Result<End> {
+    pub async fn run(&self, is_resumed: bool) -> Result<End> {
         let engine = self.engine;
         engine.stop_waiting().await;
         engine.retry_deletes_while_in_use(&self.plan.applies).await?;
 
         let mut found = all_recorded(&engine.record());
         let mut errors = Vec::new();
-        finish!(self.recover(goes_on, |step| !is_slow_create(step)).await?);
+        finish!(self.recover(is_resumed, |step| !is_slow_create(step)).await?);
         found.extend(all_recorded(&engine.record()));
         finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
         if self.scope == UndoScope::Restore {
             return Error::all(errors).map(|()| End::Done);
         }
 
-        finish!(self.recover(goes_on, is_slow_create).await?);
+        finish!(self.recover(is_resumed, is_slow_create).await?);
         finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
         if self.may_have_made_room(&found) {
             errors.clear();
@@ -129,7 +129,7 @@ impl<'r> Rollback<'r> {
     }
 
     /// Recovers the open calls of some steps, because these decide what there is to undo.
-    async fn recover(&self, goes_on: bool, is_meant: fn(&Step) -> bool) -> Result<End> {
+    async fn recover(&self, is_resumed: bool, is_meant: fn(&Step) -> bool) -> Result<End> {
         let engine = self.engine;
         let steps = self
             .plan
@@ -139,7 +139,7 @@ impl<'r> Rollback<'r> {
             .map(|step| (step.id.clone(), Vec::new(), 1));
 
         let recovered = engine.run(OtherSteps::Stop, steps, async |id| {
-            let is_undoing = goes_on && self.is_undoing(self.plan.step(id)?);
+            let is_undoing = is_resumed && self.is_undoing(self.plan.step(id)?);
             match engine.recover_calls(id, is_undoing).await {
                 Err(error) if is_undoing && !is_raised(&error) => {
                     self.failed_calls.borrow_mut().insert(id.to_owned(), error);
