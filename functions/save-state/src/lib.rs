@@ -40,8 +40,8 @@ use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::{Code, Error, Result};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 use crate::ending::{abort, finish, notify};
 use crate::locking::line::Line;
@@ -51,6 +51,9 @@ use crate::scheduled::sweep;
 
 /// How many stacks are worked on at once. Each reads and writes a few documents.
 const AT_ONCE: usize = 40;
+/// The hint for a payload that cannot be read.
+const ACTIONS: &str = "`action` is one of reservePlace, joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, \
+    publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "camelCase")]
@@ -101,10 +104,6 @@ enum Payload {
     Notify(notify::Payload),
 }
 
-/// An empty response.
-#[derive(Serialize)]
-struct Nothing {}
-
 /// See `docs/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     if payload["action"] == "wave" {
@@ -114,63 +113,77 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 }
 
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
+    // People invoke these actions too, and may misspell a field. The state machines write the payloads of all others.
     let warnings = match payload["action"].as_str() {
         Some("unlock") | None => check_fields(&payload, &forms::UNLOCK)?,
         Some("sweep") => check_fields(&payload, &forms::SWEEP)?,
         Some("notify") => check_fields(&payload, &forms::NOTIFY)?,
-        // The state machines write the payloads of all other actions.
         Some(_) => Vec::new(),
     };
-    let hint = "`action` is one of reservePlace, joinLine, begin, move, wave, wait, signal, awaitConsumers, signalProducers, publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, sweep, notify";
-    let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(hint))?;
-    let response = match payload {
-        Payload::ReservePlace(place) => {
-            respond(&locking::line::reserve_place(&invocation, place).await.map(|()| Nothing {})?)
-        }
+
+    let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(ACTIONS))?;
+    let response = carry_out(payload, &invocation).await?;
+    Ok(with_warnings(response, &warnings))
+}
+
+async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
+    match payload {
+        // The run waits in line, and locks its stacks.
+        Payload::ReservePlace(place) => respond_empty(locking::line::reserve_place(invocation, place).await),
         Payload::JoinLine { run, stacks, started } => {
-            let line =
-                Line::read(&invocation, Position { started, execution: run.execution.clone() }).await?;
-            let is_behind = line.join(&invocation, &run, stacks.iter().map(StackRef::key).collect()).await?;
-            Ok(serde_json::json!({ "isBehind": is_behind }))
+            let line = Line::read(invocation, Position { started, execution: run.execution.clone() }).await?;
+            let is_behind = line.join(invocation, &run, stacks.iter().map(StackRef::key).collect()).await?;
+            Ok(json!({ "isBehind": is_behind }))
         }
-        Payload::Begin(payload) => respond(&begin::begin(payload, &invocation).await?),
-        Payload::Move { run, stacks } => {
-            Box::pin(moves::make(&invocation, &run, &stacks)).await?;
-            Ok(serde_json::json!({ "run": run }))
-        }
-        Payload::Wait(payload) => respond(&turn::wait(payload, &invocation).await.map(|()| Nothing {})?),
-        Payload::Signal(payload) => respond(&turn::signal(&payload, &invocation).await.map(|()| Nothing {})?),
-        Payload::AwaitConsumers(payload) => {
-            respond(&early::await_consumers(payload, &invocation).await.map(|()| Nothing {})?)
-        }
+        Payload::Begin(payload) => respond(&begin::begin(payload, invocation).await?),
+
+        // Its stacks wait for each other.
+        Payload::Wait(payload) => respond_empty(turn::wait(payload, invocation).await),
+        Payload::Signal(payload) => respond_empty(turn::signal(&payload, invocation).await),
+        Payload::AwaitConsumers(payload) => respond_empty(early::await_consumers(payload, invocation).await),
         Payload::SignalProducers { run, stack } => {
-            respond(&early::signal_producers(&invocation, &run, &stack).await.map(|()| Nothing {})?)
+            respond_empty(early::signal_producers(invocation, &run, &stack).await)
+        }
+
+        // It writes down what it has done.
+        Payload::Move { run, stacks } => {
+            Box::pin(moves::make(invocation, &run, &stacks)).await?;
+            Ok(json!({ "run": run }))
         }
         Payload::Publish { run, stack } => {
-            respond(&Box::pin(commit::publish(&invocation, &run, stack)).await?)
+            respond(&Box::pin(commit::publish(invocation, &run, stack)).await?)
         }
-        Payload::Watch(payload) => respond(&Box::pin(watch::watch(payload, &invocation)).await?),
-        Payload::Stage { run, stack } => respond(&commit::PublishResponse {
-            stack: Box::pin(stage::stage(&invocation, &run, &stack)).await?,
-        }),
+        Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, invocation)).await?),
+        Payload::Convert(payload) => respond(&Box::pin(convert::convert(payload, invocation)).await?),
+
+        // With alarms, it publishes only after the monitoring time.
+        Payload::Stage { run, stack } => {
+            let stack = Box::pin(stage::stage(invocation, &run, &stack)).await?;
+            respond(&commit::PublishResponse { stack })
+        }
+        Payload::Watch(payload) => respond(&Box::pin(watch::watch(payload, invocation)).await?),
         Payload::MoveBack { run, stacks } => {
-            respond(&Box::pin(moves::take_back(&invocation, &run, &stacks)).await.map(|()| Nothing {})?)
+            respond_empty(Box::pin(moves::take_back(invocation, &run, &stacks)).await)
         }
         Payload::PublishStaged { run, stacks } => {
-            respond(&stage::publish_all(&invocation, &run, &stacks).await.map(|()| Nothing {})?)
+            respond_empty(stage::publish_all(invocation, &run, &stacks).await)
         }
-        Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, &invocation)).await?),
-        Payload::Abort(payload) => respond(&abort::abort(payload, &invocation).await?),
-        Payload::UnlockUnused(payload) => {
-            respond(&abort::unlock_unused(&payload, &invocation).await.map(|()| Nothing {})?)
-        }
-        Payload::Finish(payload) => respond(&finish::finish(payload, &invocation).await?),
-        Payload::Convert(payload) => respond(&Box::pin(convert::convert(payload, &invocation)).await?),
-        Payload::Unlock(stack) => respond(&unlock::unlock(&stack, &invocation).await?),
-        Payload::Sweep(payload) => respond(&sweep::sweep(payload, &invocation).await?),
-        Payload::Notify(payload) => respond(&notify::notify(payload, &invocation).await?),
-    }?;
-    Ok(with_warnings(response, &warnings))
+
+        // It ends.
+        Payload::Abort(payload) => respond(&abort::abort(payload, invocation).await?),
+        Payload::UnlockUnused(payload) => respond_empty(abort::unlock_unused(&payload, invocation).await),
+        Payload::Finish(payload) => respond(&finish::finish(payload, invocation).await?),
+
+        // A person, an event or the schedule asks for these.
+        Payload::Unlock(stack) => respond(&unlock::unlock(&stack, invocation).await?),
+        Payload::Sweep(payload) => respond(&sweep::sweep(payload, invocation).await?),
+        Payload::Notify(payload) => respond(&notify::notify(payload, invocation).await?),
+    }
+}
+
+/// Returns the response of an action that has nothing to report.
+fn respond_empty(outcome: Result<()>) -> Result<Value> {
+    outcome.map(|()| json!({}))
 }
 
 /// Does the same work for each item, several at a time. Returns the results in the order of the items. Each
@@ -195,7 +208,6 @@ fn ignore_if_changed<T>(read: Result<T>) -> Result<Option<T>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn payloads_are_read_as_the_state_machines_write_them() {
