@@ -12,6 +12,7 @@ mod in_turn;
 mod leaving;
 mod macros;
 mod members;
+mod origin;
 mod owners;
 mod prune;
 mod redeploy;
@@ -32,7 +33,6 @@ use cdkd_core::error::Cause;
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::{OnExportChange, Options};
 use cdkd_core::input::triggers::RollbackTriggers;
-use cdkd_core::name::Region;
 use cdkd_core::revision::history::RunKind;
 use cdkd_core::run::documents::assembly::AssemblyDocument;
 use cdkd_core::run::documents::config::{
@@ -41,7 +41,7 @@ use cdkd_core::run::documents::config::{
 use cdkd_core::run::documents::saved_plan::SavedPlan;
 use cdkd_core::run::plan::{ApprovedPlan, Guards};
 use cdkd_core::run::queue::order::id;
-use cdkd_core::run::queue::waves::{MOST_ADOPTED, MOST_STACKS, check_size};
+use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::run::rollback::PREVIOUS;
 use cdkd_core::run::steps::finish::first_items;
@@ -55,8 +55,7 @@ use serde_json::Value;
 use crate::adopt::Adoption;
 use crate::configs::Sources;
 use crate::in_turn::EarlierSelection;
-use crate::members::Members;
-use crate::rollback::Rollback;
+use crate::origin::{Found, Origin};
 use crate::source::StoredAssembly;
 
 /// How many requests are under way at once.
@@ -78,16 +77,18 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
 
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "read-assembly")?;
-    let only_plans = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
+
+    // An execution of `cdkd-plan` is a dry run, whatever its input says.
+    let run_of_plan_machine = Run::of_execution(&payload.execution).filter(|run| run.dry_run);
     let (mut given, approved) =
-        saved_plan::complete(&invocation, payload.input, only_plans.is_some()).await?;
+        saved_plan::complete(&invocation, payload.input, run_of_plan_machine.is_some()).await?;
     let mut input = DeployInput::parse(&given)?;
-    let region = input.region.clone().unwrap_or_else(|| invocation.settings.region.clone());
-    let run = only_plans.unwrap_or(Run {
+    let run = run_of_plan_machine.unwrap_or(Run {
         dry_run: input.options.dry_run,
         ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
     });
 
+    // A run that has waited in line keeps its first selection, unless the runs before it may have changed that.
     let earlier = match payload.waited {
         Some(waited) => Some(EarlierSelection::read(&invocation, waited).await?),
         None => None,
@@ -98,70 +99,25 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         return respond(&Response::without_stacks(earlier.run.clone(), Vec::new(), Vec::new()));
     }
 
-    let mut members = Members::new();
-    let mut adoption = Adoption::default();
-    let mut rollback = None;
-    let location;
-    match input.source.clone() {
-        AssemblySource::Upload(uploaded) => location = uploaded,
-        AssemblySource::CloudFormation => {
-            check_size(input.stacks.len(), MOST_ADOPTED)?;
-            let tool_stacks = tool::to_convert(&invocation, &input.stacks, &region).await?;
-            if !tool_stacks.is_empty() {
-                let notices = tool_stacks.iter().map(tool::notice).collect();
-                return respond(&Response {
-                    tool_stacks,
-                    ..Response::without_stacks(run, notices, input.warnings)
-                });
-            }
-            (location, adoption) = adopt::read_stacks(&invocation, &run, &input, &region).await?;
-            if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
-                // An earlier run has put all stacks on record.
-                let on_record = Response::without_stacks(
-                    run,
-                    vec!["the stacks are already in the state".to_owned()],
-                    input.warnings,
-                );
-                return respond(&Response {
-                    cloudformation_stacks: adoption.cloudformation_stacks,
-                    ..on_record
-                });
-            }
-            // The assembly lacks the stacks that an earlier run has put on record.
-            input.retain_stacks(|name| adoption.stacks.keys().any(|key| key.stack.as_str() == name));
-        }
-        AssemblySource::Records => {
-            (location, members) = redeploy::read_stacks(&invocation, &run, &input, &region).await?;
-        }
-        AssemblySource::History(rollback_to) => {
-            if let Some(notice) = rollback::report(&invocation, &run).await? {
-                return respond(&Response::without_stacks(run, vec![notice], input.warnings));
-            }
-            let found;
-            (location, members, found) =
-                Box::pin(rollback::read_stacks(&invocation, &run, &mut input, &rollback_to)).await?;
-            // `previous` means another run after the next deploy, so a saved plan names the run and its
-            // stacks.
-            if rollback_to == PREVIOUS {
-                given["stacks"] = found.names.clone().into();
-                earlier.map_or(Ok(()), |earlier| earlier.check_last_deploy(&found.point))?;
-            }
-            given["rollbackTo"] = found.point.name().into();
-            rollback = Some(found);
-        }
-    }
-    let origin = Origin { location, region, members, adoption, rollback };
-    Box::pin(write_run_documents(&invocation, &run, &given, &input, approved, origin)).await
-}
+    let undoes_last_deploy =
+        matches!(&input.source, AssemblySource::History(rollback_to) if rollback_to == PREVIOUS);
+    let origin = match Box::pin(origin::read(&invocation, &run, &mut input)).await? {
+        Found::Templates(origin) => *origin,
+        Found::NoTemplates(response) => return respond(&response),
+    };
 
-/// Where the templates of a run are, and what is known about them besides.
-struct Origin {
-    location: Location,
-    /// The region for stacks that do not name one.
-    region: Region,
-    members: Members,
-    adoption: Adoption,
-    rollback: Option<Rollback>,
+    // `previous` means another run after the next deploy, so a saved plan names the run and its stacks.
+    if let Some(rollback) = &origin.rollback {
+        if undoes_last_deploy {
+            given["stacks"] = rollback.names.clone().into();
+            if let Some(earlier) = earlier {
+                earlier.check_last_deploy(&rollback.point)?;
+            }
+        }
+        given["rollbackTo"] = rollback.point.name().into();
+    }
+
+    Box::pin(write_run_documents(&invocation, &run, &given, &input, approved, origin)).await
 }
 
 /// Selects and checks the stacks, and writes the documents of the run. `given` is the input as a saved plan keeps it.
@@ -173,6 +129,12 @@ async fn write_run_documents(
     approved: Option<SavedPlan>,
     Origin { location, region, mut members, adoption, rollback }: Origin,
 ) -> Result<Value> {
+    let allowed_roles = &invocation.settings.stack_roles;
+    let rules = &invocation.settings.rules;
+    let will_deploy = !input.options.publish_only;
+    let deploys_app = will_deploy && matches!(input.source, AssemblySource::Upload(_));
+
+    // The stacks of the assembly are selected. A rollback may have none to deploy, for example if it only destroys newer ones.
     let request = Request {
         stacks: input.stacks.clone(),
         exclusively: input.options.exclusively,
@@ -182,35 +144,38 @@ async fn write_run_documents(
         publish_only: input.options.publish_only,
     };
     let source = StoredAssembly::open(invocation, &location).await?;
-    // A rollback may have no stack to deploy, for example if it only destroys newer ones.
-    let is_empty = rollback.is_some() && members.is_empty();
-    let mut selection = if is_empty { Selection::default() } else { source.select(request).await? };
+    let has_no_templates = rollback.is_some() && members.is_empty();
+    let mut selection = if has_no_templates { Selection::default() } else { source.select(request).await? };
     check_size(selection.stacks.len(), MOST_STACKS)?;
     let constructs = Constructs::new(&run.execution, &selection);
-    let first =
+
+    // The deploy of a saved plan has to get the expansions of macros that the plan has had.
+    let expanded_by =
         approved.as_ref().and_then(|plan| plan.expanded_by.clone()).unwrap_or_else(|| run.execution.clone());
-    let expanded = Box::pin(macros::expand(invocation, run, &first, &mut selection, input)).await?;
+    let expanded = Box::pin(macros::expand(invocation, run, &expanded_by, &mut selection, input)).await?;
+
+    // The input and the templates are checked.
     input.parameters.check(&selection, Code::UnknownParameter, "parameters")?;
     input.existing.check(&selection, Code::InvalidInput, "existing resources")?;
-    let is_deployed = !input.options.publish_only;
     let emptied =
-        if is_deployed { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
+        if will_deploy { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
     let checked = check::check(invocation, &mut selection, input).await;
-    let published = checked.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
-    let deploys_app = is_deployed && matches!(input.source, AssemblySource::Upload(_));
+    let assets_to_publish = checked.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
+
+    // Nobody else may own the stacks or their resources. A rollback has checked that in `rollback::read_stacks`.
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
     let mut task = task(invocation, &records, input, &adoption).await?;
-    // A rollback has checked the owners of its resources in `rollback::read_stacks`.
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
     }
-    let allowed_roles = &invocation.settings.stack_roles;
-    let rules = &invocation.settings.rules;
     selection.notices.extend(lasting_stacks(input, &records, rules));
-    let (upload, missing) = source.upload(&published).await?;
+
+    let (upload, warnings_of_missing_assets) = source.upload(&assets_to_publish).await?;
     if run.dry_run {
-        selection.warnings.extend(missing);
+        selection.warnings.extend(warnings_of_missing_assets);
     }
+
+    // Stacks join the run that its assembly does not have: those that resources move from, those that leave, and consumers that follow.
     let inherited = former::add(invocation, &mut selection, &records, input, &mut members).await?;
     expanded.check_inherited(&selection, &inherited)?;
     if let Some(rollback) = rollback {
@@ -219,13 +184,16 @@ async fn write_run_documents(
         Box::pin(prune::add(invocation, &mut selection, input, &mut members)).await?;
     }
     leaving::add_emptied(invocation, &mut selection, input, &mut members, &emptied).await?;
-    let follows = input.options.on_export_change == OnExportChange::Follow;
-    if follows && is_deployed && input.source != AssemblySource::CloudFormation {
+    let consumers_follow = input.options.on_export_change == OnExportChange::Follow;
+    if consumers_follow && will_deploy && input.source != AssemblySource::CloudFormation {
         followers::add(invocation, &mut selection, &mut members).await?;
     }
-    let ignored = selection.stacks.iter().filter_map(|stack| stack.role_warning(allowed_roles));
-    if is_deployed {
-        selection.warnings.extend(ignored);
+
+    // Each stack gets its configuration.
+    if will_deploy {
+        for stack in &selection.stacks {
+            selection.warnings.extend(stack.role_warning(allowed_roles));
+        }
     }
     let sources = Sources {
         input,
@@ -240,19 +208,23 @@ async fn write_run_documents(
     if input.keep_owners && !run.dry_run && approved.is_none() {
         owners::check_apps_stay(&task.stacks, &records)?;
     }
+
     let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
     if rules.concern(&keys) {
         task.guards.rules = rules.clone();
     }
-    let is_saved = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
+
+    // A dry run saves its plan under an id. One of an adoption or a redeploy does so only if a rule demands such a plan.
+    let saves_plan = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
         || keys.iter().any(|key| rules.needs_saved_plan(key));
     if let Some(approved) = approved {
         approved.check_upload(&upload.version)?;
         task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
-    } else if run.dry_run && is_saved {
+    } else if run.dry_run && saves_plan {
         let plan = task.to_save.insert(SavedPlan::new(given, upload.version.clone())?);
-        plan.expanded_by = expanded.may_differ().then_some(first);
+        plan.expanded_by = expanded.may_differ().then_some(expanded_by);
     }
+
     let config = RunConfig {
         run: run.clone(),
         task: Task::Deploy(task),
@@ -268,6 +240,7 @@ async fn write_run_documents(
         config,
     };
     let run = Box::pin(write(invocation, run, &document, &constructs, templates)).await?;
+
     respond(&Response {
         run,
         publish_only: document.publish_only,
@@ -281,22 +254,25 @@ async fn write_run_documents(
 
 /// Returns a notice for each stack that the input wants to expire, and that cannot.
 fn lasting_stacks(input: &DeployInput, records: &owners::Records, rules: &Rules) -> Vec<String> {
-    let lasts = |record: &Record| {
-        !record.is_new() && record.deploy().is_none_or(|deploy| deploy.expires_at.is_none())
-    };
-    let notice = |(key, record): &(_, Option<Record>)| {
-        if record.as_ref().is_some_and(lasts) {
-            return Some(format!(
-                "{key} does not expire: only the deploy that creates a stack can make it do so"
-            ));
-        }
-        (rules.needs_saved_plan(key) || rules.guards_data(key))
-            .then(|| format!("a rule of the installation may refuse the destroy of {key} when it expires"))
-    };
     if !matches!(input.expiry(), Some(Expiry::After(_))) {
         return Vec::new();
     }
-    records.iter().filter_map(notice).collect()
+    let lasts = |record: &Record| {
+        !record.is_new() && record.deploy().is_none_or(|deploy| deploy.expires_at.is_none())
+    };
+
+    let mut notices = Vec::new();
+    for (key, record) in records {
+        if record.as_ref().is_some_and(lasts) {
+            notices.push(format!(
+                "{key} does not expire: only the deploy that creates a stack can make it do so"
+            ));
+        } else if rules.needs_saved_plan(key) || rules.guards_data(key) {
+            notices
+                .push(format!("a rule of the installation may refuse the destroy of {key} when it expires"));
+        }
+    }
+    notices
 }
 
 #[derive(Serialize)]
@@ -343,10 +319,13 @@ async fn task(
     if !input.options.dry_run {
         Error::all(refusals)?;
     }
+
+    // Unless the input names alarms, each stack brings those of its last deploy.
     let triggers = |(_, record): &(_, Option<Record>)| {
         input.rollback_triggers.clone().or_else(|| record.as_ref()?.deploy()?.rollback_triggers)
     };
     let triggers = RollbackTriggers::together(records.iter().filter_map(triggers));
+
     Ok(DeployTask {
         // The rollback of a deploy deletes what it has created. An adoption has created nothing.
         options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
