@@ -145,7 +145,7 @@ impl Client {
 
     async fn log(&self, storage: &StateStorage) -> Result<Log> {
         let listed = self.times(storage, &log::listed_folder(&storage.prefix)).await?;
-        Ok(Log::of_listing(listed.keys().map(String::as_str), &storage.prefix))
+        Ok(Log::from_object_keys(listed.keys().map(String::as_str), &storage.prefix))
     }
 
     async fn summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {

@@ -73,7 +73,7 @@ impl Client {
         let storage = self.state_storage().await?;
         let records = self.times(&storage, &format!("{}/", storage.prefix)).await?;
         let templates = self.times(&storage, &format!("cdkd-templates/{}/", storage.prefix)).await?;
-        Ok(of_listing(&storage.prefix, &records, &templates))
+        Ok(stacks_from_object_keys(&storage.prefix, &records, &templates))
     }
 
     /// Finds a deployed stack. `region` is needed if the name is deployed in several.
@@ -86,7 +86,7 @@ impl Client {
         }
         let storage = self.state_storage().await?;
         let found = self.times(&storage, &format!("{}/{name}/", storage.prefix)).await?;
-        let found: Vec<RecordKey> = of_listing(&storage.prefix, &found, &BTreeMap::new())
+        let found: Vec<RecordKey> = stacks_from_object_keys(&storage.prefix, &found, &BTreeMap::new())
             .into_iter()
             .map(|stack| stack.key)
             .collect();
@@ -332,14 +332,14 @@ fn stack_of(prefix: &str, place: &str) -> Option<RecordKey> {
 }
 
 /// Reads the stacks from the keys of records, locks and templates with the times at which they were written.
-fn of_listing(
+fn stacks_from_object_keys(
     prefix: &str,
     records: &BTreeMap<String, i64>,
     templates: &BTreeMap<String, i64>,
 ) -> Vec<DeployedStack> {
     let keys = records.keys().filter_map(|place| stack_of(prefix, place));
     let keys: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
-    let histories = history::of_listing(templates.keys().map(String::as_str), prefix);
+    let histories = history::from_object_keys(templates.keys().map(String::as_str), prefix);
     let stacks = keys.into_iter().map(|key| {
         let record = records.get(&key.state(prefix));
         let lock = records.get(&key.lock(prefix));
@@ -389,7 +389,7 @@ mod tests {
             ("cdkd-templates/a/b/Scrubbed/eu-west-1/attempted.json", 6),
             ("cdkd-templates/a/b/Scrubbed/eu-west-1/history/failed.json", 6),
         ]);
-        let told = of_listing("a/b", &records, &templates);
+        let told = stacks_from_object_keys("a/b", &records, &templates);
         let told: Vec<String> =
             told.iter().map(|stack| format!("{} {}", stack.key, stack.state.name())).collect();
         assert_eq!(

@@ -20,7 +20,7 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let keep = |object: StoredObject| versions.push((object.key, object.version, object.current));
     store.all_versions(bucket, &log::listed_folder(prefix), keep).await?;
     let current = versions.iter().filter(|(_, _, is_current)| *is_current);
-    let log = Log::of_listing(current.map(|(place, ..)| place.as_str()), prefix);
+    let log = Log::from_object_keys(current.map(|(place, ..)| place.as_str()), prefix);
 
     // A stack that is created after the first listing has no history in it.
     let estate = invocation.estate.list().await?;

@@ -17,7 +17,7 @@ impl StateBucket {
     pub async fn log(&self) -> Result<Log> {
         let prefix = &self.settings.prefix;
         let listed = self.aws.store.list(&self.settings.state_bucket, &log::listed_folder(prefix)).await?;
-        Ok(Log::of_listing(listed.iter().map(|object| object.key.as_str()), prefix))
+        Ok(Log::from_object_keys(listed.iter().map(|object| object.key.as_str()), prefix))
     }
 
     /// Reads the summary of a run that the log has shown.

@@ -123,9 +123,9 @@ impl<'a> Revisions<'a> {
         records: &StackRecords,
     ) -> Result<Vec<StoredObject>> {
         let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
-        let history = history::of_listing(current, self.prefix).remove(self.key).unwrap_or_default();
+        let history = history::from_object_keys(current, self.prefix).remove(self.key).unwrap_or_default();
         let (dropped, kept) = match records.revision() {
-            Some(digest) => history.divide(&digest, self.kept),
+            Some(digest) => history.split_expired(&digest, self.kept),
             None => (&[][..], &history.entries[..]),
         };
         if !dropped.is_empty() && !history.is_trimmed {
@@ -148,7 +148,7 @@ impl<'a> Revisions<'a> {
     pub async fn delete_all_but_history(self) -> Result<()> {
         let mut listed = self.list_all().await?;
         let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
-        let history = history::of_listing(current, self.prefix).remove(self.key).unwrap_or_default();
+        let history = history::from_object_keys(current, self.prefix).remove(self.key).unwrap_or_default();
         if history.was_deployed() {
             let mut kept = vec![history::trimmed_marker(self.key, self.prefix)];
             for entry in &history.entries {
@@ -173,7 +173,7 @@ impl<'a> Revisions<'a> {
 
     pub async fn history(self) -> Result<History> {
         let listed = self.store.list(self.bucket, &history::folder(self.key, self.prefix)).await?;
-        Ok(history::of_listing(listed.iter().map(|object| object.key.as_str()), self.prefix)
+        Ok(history::from_object_keys(listed.iter().map(|object| object.key.as_str()), self.prefix)
             .remove(self.key)
             .unwrap_or_default())
     }

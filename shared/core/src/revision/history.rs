@@ -130,7 +130,7 @@ pub struct History {
 pub type Histories = std::collections::BTreeMap<RecordKey, History>;
 
 /// Reads the histories from the keys of objects. Other objects are passed over.
-pub fn of_listing<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
+pub fn from_object_keys<'p>(places: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
     let mut all = Histories::new();
     // Sorting the keys puts the entries of a stack in the order of their times.
     for place in places.into_iter().collect::<BTreeSet<_>>() {
@@ -150,19 +150,24 @@ impl History {
 
     /// Divides the entries into those to delete and those to keep. At most `revisions` revisions stay,
     /// including `current`.
-    pub fn divide(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
-        let mut later = &Before::Revision(current.clone());
-        let mut count = 1;
-        let newest = self.entries.iter().rev().take(revisions * ENTRIES_PER_REVISION);
-        let kept = newest.take_while(|entry| {
-            // A run that has left the revision as it was, such as a failed one, must not push an older
-            // revision out.
-            count += usize::from(matches!(entry.before, Before::Revision(_)) && entry.before != *later);
-            later = &entry.before;
-            count <= revisions
-        });
-        let kept = kept.count();
-        self.entries.split_at(self.entries.len() - kept)
+    pub fn split_expired(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
+        let mut newer = &Before::Revision(current.clone());
+        let mut revisions_seen = 1;
+        let mut entries_to_keep = 0;
+
+        for entry in self.entries.iter().rev().take(revisions * ENTRIES_PER_REVISION) {
+            // A failed run leaves the revision as it was, and must not push an older one out.
+            if matches!(entry.before, Before::Revision(_)) && entry.before != *newer {
+                revisions_seen += 1;
+            }
+            if revisions_seen > revisions {
+                break;
+            }
+
+            newer = &entry.before;
+            entries_to_keep += 1;
+        }
+        self.entries.split_at(self.entries.len() - entries_to_keep)
     }
 }
 
@@ -196,13 +201,13 @@ mod tests {
             trimmed_marker(&stack, "a/b"),
             trimmed_marker(&stack, "a"),
         ]);
-        let read = of_listing(places.iter().map(String::as_str), "a/b");
+        let read = from_object_keys(places.iter().map(String::as_str), "a/b");
         assert_eq!(read, [(stack, History { is_trimmed: true, ..written })].into());
     }
 
     #[test]
     fn failed_runs_do_not_push_revisions_out_and_do_not_pile_up() {
-        let deleted = |found: &[usize], current| history(found).divide(&digest(current), 3).0.len();
+        let deleted = |found: &[usize], current| history(found).split_expired(&digest(current), 3).0.len();
         assert_eq!(deleted(&[0, 1, 2], 3), 0);
         assert_eq!(deleted(&[0, 1, 2, 3], 4), 2);
         assert_eq!(deleted(&[0, 1, 2, 2, 2, 3, 3], 3), 0);

@@ -165,8 +165,8 @@ pub struct Log {
 
 impl Log {
     /// Reads the keys of the objects in the [`listed_folder`].
-    pub fn of_listing<'p>(places: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
-        let histories = history::of_listing(places.clone(), prefix);
+    pub fn from_object_keys<'p>(places: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
+        let histories = history::from_object_keys(places.clone(), prefix);
         let mut runs = BTreeMap::new();
         let mut completions = BTreeMap::new();
         let mut confirmations = Vec::new();

@@ -96,7 +96,7 @@ impl Account {
     }
 
     fn log(&self) -> Log {
-        Log::of_listing(self.places.iter().map(String::as_str), "cdkd")
+        Log::from_object_keys(self.places.iter().map(String::as_str), "cdkd")
     }
 
     fn last_deploy(&self, deployer: Deployer, stacks: &[&str]) -> Result<i64> {
