@@ -113,7 +113,7 @@ impl Round<'_> {
                 creating.await?
             }
         };
-        Ok(if end == End::Done { Worked::Done { deletes: 0 } } else { Worked::More { deletes: 0 } })
+        Ok(if end == End::Done { Worked::Done { deletes: 0 } } else { Worked::Unfinished { deletes: 0 } })
     }
 }
 

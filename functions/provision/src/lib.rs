@@ -129,7 +129,7 @@ impl Response {
 
     fn of(worked: Worked, stack: StackRef) -> Self {
         match worked {
-            Worked::More { deletes } => Self { deletes, ..Self::new(Status::More, stack) },
+            Worked::Unfinished { deletes } => Self { deletes, ..Self::new(Status::More, stack) },
             Worked::Done { deletes } => Self { deletes, ..Self::new(Status::Done, stack) },
             Worked::Failed(error, left) => {
                 let error = error.detail("outcome", left.name());

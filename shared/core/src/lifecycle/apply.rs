@@ -90,14 +90,14 @@ impl<'d> Deploy<'d> {
         // An earlier invocation may have left a call. Its error is kept for now, because a denied replacement may be allowed below, and
         // a failed undo may be only a warning.
         let earlier_failure = match engine.recover_calls(logical_id, true).await {
-            Ok(End::Later) => return Ok(StepEnd::Later),
+            Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
                 // Other steps may have used the unfinished resource. The next invocation goes through all steps again, so they
                 // get the values of the second try.
                 engine.note_early_failure(logical_id, &error);
                 engine.interrupt();
-                return Ok(StepEnd::Later);
+                return Ok(StepEnd::Unfinished);
             }
             Err(error) => Some(error),
         };
@@ -151,7 +151,7 @@ impl<'d> Deploy<'d> {
         }
         let wanted_identities = wanted.into_iter().map(|physical| physical.identity);
         let identities = wanted_identities.chain(engine.identities_of(logical_id)).collect();
-        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Later) };
+        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
 
         let end = match refused_update {
             Some(error) => {

@@ -82,7 +82,7 @@ impl Engine<'_> {
             if let Some(token) = state.and_then(ResourceState::stabilizing)
                 && self.wait_for_stabilization(token).await? == Stabilization::No
             {
-                return Ok(End::Later);
+                return Ok(End::Unfinished);
             }
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
@@ -228,7 +228,7 @@ impl Engine<'_> {
                     self.interrupt.cut_short(self.pause(millis, jitter)).await;
                     if self.interrupt.has_come() {
                         self.open.borrow_mut().append(&mut running.journal.open);
-                        return Ok(End::Later);
+                        return Ok(End::Unfinished);
                     }
                     replies.push(Reply::Done);
                     continue;

@@ -44,7 +44,7 @@ impl Engine<'_> {
         let state = &planned.state;
         finish!(self.recover_calls(id, true).await?);
         let Some(_locked) = self.take(&concerned(id, state)).await? else {
-            return Ok(StepEnd::Later);
+            return Ok(StepEnd::Unfinished);
         };
         // An earlier invocation, or a call that was just recovered, may have taken the resource off the
         // record.
@@ -149,7 +149,7 @@ impl Engine<'_> {
         if !is_deleted
             && !self.host.provider(choose(Subject::Existing(&recorded.state))).retain(&recorded.state).await
         {
-            return Ok(StepEnd::Later);
+            return Ok(StepEnd::Unfinished);
         }
         let mut physical_resources = self.physical_resources(&recorded.logical_id, &recorded.state);
         // Shared parts go first, so that the last part says what the step has done, also if it takes several

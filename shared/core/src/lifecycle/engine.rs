@@ -342,8 +342,8 @@ fn note(index: &mut HashMap<ResourceIdentity, BTreeSet<String>>, logical_id: &st
 /// Returns from a function unless a call or step has come to its end in this invocation.
 macro_rules! finish {
     ($end:expr) => {
-        if $end == $crate::protocol::call::End::Later {
-            return Ok($crate::protocol::call::End::Later.into());
+        if $end == $crate::protocol::call::End::Unfinished {
+            return Ok($crate::protocol::call::End::Unfinished.into());
         }
     };
 }

@@ -30,7 +30,7 @@ impl Engine<'_> {
                 }
                 let problem = match self.wait_for_stabilization(token).await? {
                     Stabilization::Yes => continue,
-                    Stabilization::No => return Ok(End::Later),
+                    Stabilization::No => return Ok(End::Unfinished),
                     Stabilization::Failed => "AWS could not finish",
                     Stabilization::Unknown => "AWS does not tell whether it has finished",
                 };

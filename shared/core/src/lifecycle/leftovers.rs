@@ -49,7 +49,7 @@ impl Engine<'_> {
     /// Takes a resource off the record whose delete has failed, and names it.
     async fn abandon(&self, left: &RecordedResource, error: &Error) -> Result<StepEnd> {
         let Some(_locked) = self.take(&concerned(&left.logical_id, &left.state)).await? else {
-            return Ok(StepEnd::Later);
+            return Ok(StepEnd::Unfinished);
         };
 
         for physical in self.physical_resources(&left.logical_id, &left.state) {

@@ -32,7 +32,7 @@ const DELETE_RETRY_TIMEOUT: i64 = 45 * 60 * 1000;
 /// How an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
 #[derive(Debug)]
 pub enum Worked {
-    More {
+    Unfinished {
         deletes: usize,
     },
     Done {
@@ -49,7 +49,7 @@ impl Worked {
     pub(super) fn from_end(end: End, deletes: usize) -> Self {
         match end {
             End::Done => Self::Done { deletes },
-            End::Later => Self::More { deletes },
+            End::Unfinished => Self::Unfinished { deletes },
         }
     }
 }
@@ -144,7 +144,7 @@ impl Engine<'_> {
 
         match applied {
             Ok(End::Done) => Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() }),
-            Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
+            Ok(End::Unfinished) => Ok(Worked::Unfinished { deletes: 0 }),
             Err(error) => self.handle_failure(plan, options, error).await,
         }
     }
@@ -199,7 +199,7 @@ impl Engine<'_> {
 
         let plan = self.with_respelled_values(plan);
         match Box::pin(Rollback::new(self, &plan, options.restoration, scope).run(is_resumed)).await {
-            Ok(End::Later) => Ok(Worked::More { deletes: 0 }),
+            Ok(End::Unfinished) => Ok(Worked::Unfinished { deletes: 0 }),
             Err(rollback_error) if is_raised(&rollback_error) => Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
             _ if scope == UndoScope::Restore => Ok(Worked::Restored(error)),
@@ -236,8 +236,8 @@ impl Engine<'_> {
         let deploy = Deploy { stabilize_later, ..Deploy::new(self, tree, plan, options)? };
 
         self.host.check_alarms().await?;
-        if self.wait_for_imports(&plan.imports).await? == End::Later {
-            return Ok(End::Later);
+        if self.wait_for_imports(&plan.imports).await? == End::Unfinished {
+            return Ok(End::Unfinished);
         }
         Box::pin(self.heal_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
@@ -250,8 +250,10 @@ impl Engine<'_> {
             let step = plan.step(id)?;
 
             let (path, _) = parts(&step.logical_id);
-            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later {
-                return Ok(StepEnd::Later);
+            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await?
+                == End::Unfinished
+            {
+                return Ok(StepEnd::Unfinished);
             }
 
             let end = deploy.apply(step).await?;
@@ -260,14 +262,16 @@ impl Engine<'_> {
         };
         let steps =
             plan.applies.iter().zip(needs_by_step).map(|(step, needs)| (step.id.clone(), needs, step.weight));
-        if self.run(OtherSteps::Stop, steps, apply_step).await? == End::Later {
-            return Ok(End::Later);
+        if self.run(OtherSteps::Stop, steps, apply_step).await? == End::Unfinished {
+            return Ok(End::Unfinished);
         }
 
         for (path, _) in tree.stacks() {
             // A template without steps may have had some if its macros had known the values.
-            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await? == End::Later {
-                return Ok(End::Later);
+            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await?
+                == End::Unfinished
+            {
+                return Ok(End::Unfinished);
             }
 
             // This checks that the outputs can be published, and reads attributes that only they use.

@@ -80,7 +80,9 @@ impl Engine<'_> {
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
         let end = self.run(OtherSteps::Stop, steps, async |id| {
             finish!(self.recover_calls(id, false).await?);
-            let Some(_locked) = self.take(&self.identities_of(id)).await? else { return Ok(StepEnd::Later) };
+            let Some(_locked) = self.take(&self.identities_of(id)).await? else {
+                return Ok(StepEnd::Unfinished);
+            };
             self.record_stabilization(id).await?;
             self.confirm_all(id).await?;
             let has_work = calls.iter().any(|intent| intent.logical_id == id)

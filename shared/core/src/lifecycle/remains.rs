@@ -42,7 +42,7 @@ impl Engine<'_> {
             return Ok(End::Done);
         };
         if !self.host.provider(choose(Subject::Existing(state))).retain(state).await {
-            return Ok(End::Later);
+            return Ok(End::Unfinished);
         }
 
         if self.read(state, state.resource_type(), &address.to_string()).await?.is_some() {

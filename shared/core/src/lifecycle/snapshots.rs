@@ -119,13 +119,13 @@ impl Engine<'_> {
             snapshot(state.resource_type()).is_some_and(|facts| facts.parent.is_some())
         };
         if self.waiting().iter().any(|recorded| is_of_api(&recorded.state))
-            && self.renew_snapshots(tree, plan, options).await? == End::Later
+            && self.renew_snapshots(tree, plan, options).await? == End::Unfinished
         {
-            return Ok(Worked::More { deletes: 0 });
+            return Ok(Worked::Unfinished { deletes: 0 });
         }
         let steps = deletes()?;
-        if Box::pin(self.take_stages_from_retained(&steps)).await? == End::Later {
-            return Ok(Worked::More { deletes: 0 });
+        if Box::pin(self.take_stages_from_retained(&steps)).await? == End::Unfinished {
+            return Ok(Worked::Unfinished { deletes: 0 });
         }
         let delete = async |step: &Step| self.delete_or_postpone(step).await;
         let worked = self.delete_all(steps, &delete).await;
@@ -133,8 +133,8 @@ impl Engine<'_> {
         let has_ended = worked
             .as_ref()
             .map_or_else(|error| !is_raised(error), |worked| matches!(worked, Worked::Done { .. }));
-        if has_ended && Box::pin(self.write_shared_settings()).await? == End::Later {
-            return Ok(Worked::More { deletes: 0 });
+        if has_ended && Box::pin(self.write_shared_settings()).await? == End::Unfinished {
+            return Ok(Worked::Unfinished { deletes: 0 });
         }
         let worked = worked?;
         let is_outdated = |(_, state): (&str, &ResourceState)| has_leftovers(state);
@@ -143,7 +143,7 @@ impl Engine<'_> {
         }
         match self.renew_snapshots(tree, plan, options).await? {
             End::Done => self.delete_all(deletes()?, &delete).await,
-            End::Later => Ok(Worked::More { deletes: 0 }),
+            End::Unfinished => Ok(Worked::Unfinished { deletes: 0 }),
         }
     }
 

@@ -21,7 +21,7 @@ const MOST_STEPS: usize = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StepEnd {
     /// Some of its calls have not ended. A later invocation continues with the step.
-    Later,
+    Unfinished,
     /// It uses an attribute that AWS does not return yet, because the resource is still being created. It
     /// starts again after that.
     TooEarly,
@@ -34,20 +34,20 @@ pub(super) enum StepEnd {
 
 impl StepEnd {
     pub fn end(self) -> End {
-        if self == Self::Later { End::Later } else { End::Done }
+        if self == Self::Unfinished { End::Unfinished } else { End::Done }
     }
 }
 
 impl From<End> for StepEnd {
     fn from(end: End) -> Self {
-        if end == End::Later { Self::Later } else { Self::Unchanged }
+        if end == End::Unfinished { Self::Unfinished } else { Self::Unchanged }
     }
 }
 
 impl End {
     /// Converts the end of a step's calls to the end of the step.
     pub(super) fn did(self, work: Work) -> StepEnd {
-        if self == Self::Later { StepEnd::Later } else { StepEnd::Did(work) }
+        if self == Self::Unfinished { StepEnd::Unfinished } else { StepEnd::Did(work) }
     }
 }
 
@@ -102,7 +102,7 @@ impl Engine<'_> {
             has_postponed |= matches!(outcome, Ok(StepEnd::Postponed));
             let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)))
                 || outcome.is_err() && others == OtherSteps::GoOnRegardless;
-            if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Later | StepEnd::Postponed))
+            if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Unfinished | StepEnd::Postponed))
                 && self.log.has_warning(&id)
             {
                 self.log.end(self, &id, Some(Work::Note));
@@ -114,7 +114,7 @@ impl Engine<'_> {
                     self.log.put_back(&id);
                     continue;
                 }
-                Ok(StepEnd::Later) => {
+                Ok(StepEnd::Unfinished) => {
                     is_later = true;
                     schedule.borrow_mut().stop();
                 }
@@ -145,7 +145,7 @@ impl Engine<'_> {
         Ok(if schedule.borrow().is_done() || has_postponed && !is_interrupted {
             End::Done
         } else {
-            End::Later
+            End::Unfinished
         })
     }
 }

@@ -112,7 +112,7 @@ impl Engine<'_> {
         while service.has_changing_indexes(&table, &target.desired).await {
             self.interrupt.cut_short(self.pause(INDEX_POLL, false)).await;
             if self.is_late() || self.interrupt.has_come() {
-                return End::Later;
+                return End::Unfinished;
             }
         }
         End::Done

@@ -41,7 +41,7 @@ impl Rollback<'_> {
 
         match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
             Ok(Worked::Done { .. }) => Ok(End::Done),
-            Ok(_) => Ok(End::Later),
+            Ok(_) => Ok(End::Unfinished),
             Err(error) => Err(self.with_state_of_restore(error)),
         }
     }
@@ -121,7 +121,9 @@ impl Rollback<'_> {
         let id = step.logical_id.as_str();
         self.check_earlier_call(id)?;
 
-        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else { return Ok(StepEnd::Later) };
+        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else {
+            return Ok(StepEnd::Unfinished);
+        };
         let Some(mut own) = RecordedResource::of_delete(step).and_then(|planned| engine.current(&planned))
         else {
             return Ok(StepEnd::Unchanged);

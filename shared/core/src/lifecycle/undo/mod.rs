@@ -183,7 +183,7 @@ impl<'r> Rollback<'r> {
     /// Finds out what failed deletes of this run have left.
     async fn confirm(&self, id: &str) -> Result<End> {
         let engine = self.engine;
-        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else { return Ok(End::Later) };
+        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else { return Ok(End::Unfinished) };
         engine.confirm_all(id).await?;
 
         // An earlier invocation may have retained a replacement, and died before it said so.

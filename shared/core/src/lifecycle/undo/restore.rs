@@ -90,7 +90,7 @@ impl Rollback<'_> {
 
         let mut identities = engine.identities_of(id);
         identities.extend(before.view(id).into_iter().flat_map(|state| concerned(id, state)));
-        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Later) };
+        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
 
         let did = match step {
             Undo::Delete { state, .. } if served_stage(state).is_some() => {

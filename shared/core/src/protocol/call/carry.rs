@@ -32,7 +32,7 @@ const CLOCK_SKEW: i64 = 60_000;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Carried {
     Done,
-    Later,
+    Unfinished,
     /// The call had no effect, and is planned again.
     NotSent,
     /// The call failed, and the journal says so.
@@ -186,7 +186,7 @@ impl Carry {
         }
         let tries = tries + 1;
         if self.is_late(now) {
-            return Next::End(Ok(Carried::Later));
+            return Next::End(Ok(Carried::Unfinished));
         }
         if tries >= TRIES {
             return Next::failed(refused.error);
@@ -518,7 +518,7 @@ impl Machine for Carry {
             }
             (Carrying::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
             (Carrying::Noting(asked), Reply::Done) => self.pause(asked),
-            (Carrying::Pausing(_), Reply::Done) if self.is_late(now) => Next::End(Ok(Carried::Later)),
+            (Carrying::Pausing(_), Reply::Done) if self.is_late(now) => Next::End(Ok(Carried::Unfinished)),
             (Carrying::Pausing(asked), Reply::Done) => {
                 let poll = Effect::Poll { request_token: asked.request_token.clone() };
                 self.on(Carrying::Polling(asked), poll)

@@ -144,7 +144,7 @@ pub struct TimeBudget {
 pub enum End {
     Done,
     /// The time budget ended before the call or step did. The next invocation continues it.
-    Later,
+    Unfinished,
 }
 
 /// The machine that makes a call and follows it to its end.
@@ -233,7 +233,7 @@ impl Call {
                 Next::Go(Self { doing: Calling::Carrying(Box::new(carry)), ..self }, effects)
             }
             Next::End(Ok(Carried::Done | Carried::NotSent)) => Next::End(Ok(End::Done)),
-            Next::End(Ok(Carried::Later)) => Next::End(Ok(End::Later)),
+            Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error))) => self.again(now, error),
             Next::End(Ok(Carried::FailedOnRecord(error)) | Err(error)) => Next::failed(error),
         }
@@ -285,7 +285,7 @@ impl Machine for Call {
             },
             Calling::Waiting => match only(replies) {
                 Reply::Failed(error) => Next::failed(error),
-                _ if now >= self.budget.ends => Next::End(Ok(End::Later)),
+                _ if now >= self.budget.ends => Next::End(Ok(End::Unfinished)),
                 _ => {
                     self.began.get_or_insert(now);
                     self.doing = Calling::Numbering;
@@ -369,7 +369,7 @@ impl Machine for Recover {
         let carry = running.map_or_else(|| Carry::resume(self.budget.clone(), &self.open, now), |open| *open);
         match carry.step(now, replies) {
             Next::Go(carry, effects) => Next::Go(Self { carry: Some(Box::new(carry)), ..self }, effects),
-            Next::End(Ok(Carried::Later)) => Next::End(Ok(End::Later)),
+            Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
                 if self.may_fail
                     && is_final(&error, &self.open.intent, lasts, is_in_time, &self.budget.acting_role) =>

@@ -424,11 +424,11 @@ fn p4_what_is_not_there_is_deleted() {
 fn nothing_starts_when_the_slice_is_over_and_what_runs_is_left() {
     let over = TimeBudget { ends: NOW, ..budget() };
     let (said, end) = play(Call::new(over, request(Operation::Delete)), vec![]);
-    assert_eq!((said.len(), end), (0, Ok(End::Later)));
+    assert_eq!((said.len(), end), (0, Ok(End::Unfinished)));
     let soon = TimeBudget { ends: NOW + 50, ..budget() };
     let script = vec![progress(Status::InProgress, None)];
     let (said, end) = play(Call::new(soon, request(Operation::Delete)), script);
-    assert_eq!((said.last().unwrap().as_str(), end), ("accepted", Ok(End::Later)));
+    assert_eq!((said.last().unwrap().as_str(), end), ("accepted", Ok(End::Unfinished)));
 }
 
 /// Returns a call that is about to store its intent at the time `at`.
