@@ -51,6 +51,14 @@ impl End {
     }
 }
 
+/// What the steps of a schedule have left to do or to report.
+#[derive(Default)]
+struct StepResults {
+    errors: Vec<Error>,
+    has_unfinished: bool,
+    has_postponed: bool,
+}
+
 impl Engine<'_> {
     /// Ends all calls that only wait for signals. Otherwise a rollback would begin only when their time is over.
     pub(super) async fn stop_waiting(&self) {
@@ -70,18 +78,20 @@ impl Engine<'_> {
     ) -> Result<End> {
         let (sender, mut usable) = mpsc::unbounded();
         self.usable.replace(Some(sender));
+
         let work = &work;
         let schedule = &self.log.schedule;
         schedule.replace(Schedule::new(steps));
-        let mut running = FuturesUnordered::new();
+
         let failed_earlier = self.log.failed.borrow().len();
-        let mut errors: Vec<Error> = Vec::new();
-        let mut is_later = false;
-        let mut has_postponed = false;
+        let mut running = FuturesUnordered::new();
+        let mut results = StepResults::default();
+
         loop {
             if self.is_late() {
                 schedule.borrow_mut().stop();
             }
+
             while running.len() < MOST_STEPS {
                 let Some(id) = schedule.borrow_mut().start() else { break };
                 self.log.start(self, &id);
@@ -90,62 +100,89 @@ impl Engine<'_> {
                     (id, end)
                 });
             }
-            // A resource can become usable before its step ends, and that lets further steps start.
-            let ended = match future::select(running.next(), usable.select_next_some()).await {
-                Either::Left((ended, _)) => ended,
-                Either::Right((id, _)) => {
-                    schedule.borrow_mut().set_usable(&id);
-                    continue;
-                }
-            };
-            let Some((id, outcome)) = ended else { break };
-            has_postponed |= matches!(outcome, Ok(StepEnd::Postponed));
-            let done = matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Did(_)))
-                || outcome.is_err() && others == OtherSteps::GoOnRegardless;
-            if matches!(outcome, Ok(StepEnd::Unchanged | StepEnd::Unfinished | StepEnd::Postponed))
-                && self.log.has_warning(&id)
-            {
-                self.log.end(self, &id, Some(Work::Note));
-            }
-            match outcome {
-                Ok(StepEnd::Unchanged | StepEnd::Postponed) => self.log.skip(&id),
-                Ok(StepEnd::Did(operation)) => self.log.end(self, &id, Some(operation)),
-                Ok(StepEnd::TooEarly) => {
-                    self.log.put_back(&id);
-                    continue;
-                }
-                Ok(StepEnd::Unfinished) => {
-                    is_later = true;
-                    schedule.borrow_mut().stop();
-                }
-                Err(error) => {
-                    self.log.end(self, &id, None);
-                    let is_raised = is_raised(&error);
-                    if is_raised || others == OtherSteps::Stop {
-                        schedule.borrow_mut().stop();
-                    }
-                    if !is_raised && others == OtherSteps::Stop {
-                        self.stop_waiting().await;
-                    }
-                    self.host.log_failure(&id, &error);
-                    errors.push(error);
-                }
-            }
-            schedule.borrow_mut().finish(&id, done);
-            if !errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
-                self.interrupt();
+
+            match future::select(running.next(), usable.select_next_some()).await {
+                Either::Left((None, _)) => break,
+                Either::Left((Some((id, end)), _)) => self.finish_step(&id, end, others, &mut results).await,
+                // A resource can become usable before its step ends, and that lets further steps start.
+                Either::Right((id, _)) => schedule.borrow_mut().set_usable(&id),
             }
         }
-        let is_interrupted = is_later || schedule.borrow().has_ready();
-        error_of_steps(errors, others, is_interrupted)?;
+
+        let is_interrupted = results.has_unfinished || schedule.borrow().has_ready();
+        error_of_steps(results.errors, others, is_interrupted)?;
         if is_interrupted {
             // The next invocation tries the failed steps again, so they have not failed yet.
             self.log.failed.borrow_mut().truncate(failed_earlier);
         }
-        Ok(if schedule.borrow().is_done() || has_postponed && !is_interrupted {
-            End::Done
-        } else {
-            End::Unfinished
-        })
+
+        let only_postponed_are_left = results.has_postponed && !is_interrupted;
+        let is_done = schedule.borrow().is_done() || only_postponed_are_left;
+        Ok(if is_done { End::Done } else { End::Unfinished })
+    }
+
+    /// Logs the end of a step, and tells the schedule whether the steps that need it may start.
+    async fn finish_step(
+        &self,
+        id: &str,
+        end: Result<StepEnd>,
+        others: OtherSteps,
+        results: &mut StepResults,
+    ) {
+        let schedule = &self.log.schedule;
+
+        let has_no_work_to_show =
+            matches!(end, Ok(StepEnd::Unchanged | StepEnd::Unfinished | StepEnd::Postponed));
+        if has_no_work_to_show && self.log.has_warning(id) {
+            self.log.end(self, id, Some(Work::Note));
+        }
+
+        let may_dependents_start = match end {
+            Ok(StepEnd::TooEarly) => {
+                self.log.put_back(id);
+                return;
+            }
+            Ok(StepEnd::Did(work)) => {
+                self.log.end(self, id, Some(work));
+                true
+            }
+            Ok(StepEnd::Unchanged) => {
+                self.log.skip(id);
+                true
+            }
+            Ok(StepEnd::Postponed) => {
+                self.log.skip(id);
+                results.has_postponed = true;
+                false
+            }
+            Ok(StepEnd::Unfinished) => {
+                results.has_unfinished = true;
+                schedule.borrow_mut().stop();
+                false
+            }
+            Err(error) => {
+                self.fail_step(id, &error, others).await;
+                results.errors.push(error);
+                others == OtherSteps::GoOnRegardless
+            }
+        };
+        schedule.borrow_mut().finish(id, may_dependents_start);
+
+        if !results.errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
+            self.interrupt();
+        }
+    }
+
+    /// Logs a failure. No further step starts if `others` says so, or if the error ends the whole invocation.
+    async fn fail_step(&self, id: &str, error: &Error, others: OtherSteps) {
+        self.log.end(self, id, None);
+
+        if is_raised(error) {
+            self.log.schedule.borrow_mut().stop();
+        } else if others == OtherSteps::Stop {
+            self.log.schedule.borrow_mut().stop();
+            self.stop_waiting().await;
+        }
+        self.host.log_failure(id, error);
     }
 }
