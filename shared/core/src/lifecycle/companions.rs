@@ -16,7 +16,7 @@ impl Engine<'_> {
     }
 
     pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
-        self.to_delete.replace(steps.filter_map(RecordedResource::of_delete).collect());
+        self.to_delete.replace(steps.filter_map(RecordedResource::to_delete).collect());
     }
 
     /// Whether this invocation is going to delete a resource.

@@ -23,7 +23,7 @@ use crate::template::DeletionPolicy;
 
 impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
-    pub fn of_delete(step: &Step) -> Option<Self> {
+    pub fn to_delete(step: &Step) -> Option<Self> {
         Some(Self {
             is_pending: step.id != step.logical_id,
             ..Self::live(&step.logical_id, step.before.as_ref()?)
@@ -40,59 +40,65 @@ impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let id = step.logical_id.as_str();
-        let Some(planned) = RecordedResource::of_delete(step) else { return Ok(StepEnd::Unchanged) };
-        let state = &planned.state;
+        let Some(planned) = RecordedResource::to_delete(step) else { return Ok(StepEnd::Unchanged) };
+
         finish!(self.recover_calls(id, true).await?);
-        let Some(_locked) = self.take(&concerned(id, state)).await? else {
+        let Some(_locked) = self.take(&concerned(id, &planned.state)).await? else {
             return Ok(StepEnd::Unfinished);
         };
+
         // An earlier invocation, or a call that was just recovered, may have taken the resource off the
         // record.
         let Some(recorded) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+
         // A resource that has left for another stack is listed as a pending delete, but must not be deleted.
-        if let Some(to) = recorded.state.destination()
+        if let Some(destination) = recorded.state.destination()
             && recorded.is_pending
         {
             return match step.operation {
                 plan::Operation::Retain => Ok(self.change(recorded.leaves()).await?.did(Work::Retain)),
-                _ => Box::pin(self.let_go(&recorded, &to)).await,
+                _ => Box::pin(self.let_go(&recorded, &destination)).await,
             };
         }
+
         match step.operation {
             plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
             plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
             // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
-            _ if state.resource_type() == NESTED && self.is_filled(id) => Ok(StepEnd::Unchanged),
+            _ if planned.state.resource_type() == NESTED && self.has_resources_inside(id) => {
+                Ok(StepEnd::Unchanged)
+            }
             _ => self.dispose(&recorded, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
         }
     }
 
     /// Whether anything of a nested stack is on record.
-    pub(super) fn is_filled(&self, path: &str) -> bool {
+    pub(super) fn has_resources_inside(&self, path: &str) -> bool {
         self.record().ids().any(|id| is_inside(id, path))
             || self.waiting().iter().any(|recorded| is_inside(&recorded.logical_id, path))
     }
 
     /// Deletes what a failed create has left. Returns `None` if AWS refuses that. It then stays on record for a later clean-up.
     pub(super) async fn discard(&self, left: &RecordedResource) -> Result<Option<End>> {
-        match self.throw_away(left).await {
-            Err(error) if !is_raised(&error) => {
-                self.host.log_failure(&left.logical_id, &error);
-                self.log.warn(&left.logical_id, error.message().to_owned());
-                if let Some(mut left) = self.current(left) {
-                    if !choose(Subject::Existing(&left.state)).is_opaque() {
-                        // Until a later run comes to it, somebody else may take its name.
-                        left.state.set_doubtful(true);
-                    }
-                    if left.state.failed_delete().is_none() {
-                        left.state.set_failed_delete(Some(&self.settings.budget.nonce));
-                    }
-                    self.change(left.becomes(left.state.clone())).await?;
-                }
-                Ok(None)
-            }
-            end => end.map(Some),
+        let error = match self.throw_away(left).await {
+            Ok(end) => return Ok(Some(end)),
+            Err(error) if is_raised(&error) => return Err(error),
+            Err(error) => error,
+        };
+        self.host.log_failure(&left.logical_id, &error);
+        self.log.warn(&left.logical_id, error.message().to_owned());
+
+        let Some(mut left) = self.current(left) else { return Ok(None) };
+        if !choose(Subject::Existing(&left.state)).is_opaque() {
+            // Until a later run comes to it, somebody else may take its name.
+            left.state.set_doubtful(true);
         }
+        if left.state.failed_delete().is_none() {
+            left.state.set_failed_delete(Some(&self.settings.budget.nonce));
+        }
+
+        self.change(left.becomes(left.state.clone())).await?;
+        Ok(None)
     }
 
     /// Deletes what a failed create has left. Without proof that this stack has created it, it stays in AWS.
@@ -100,6 +106,7 @@ impl Engine<'_> {
     pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {
         let mut left = left.clone();
         let physical = self.physical_resources(&left.logical_id, &left.state).pop();
+
         if let Some(physical) = physical
             && left.remnant() == Some(Remnant::Unproven)
         {
@@ -113,6 +120,7 @@ impl Engine<'_> {
                 }
             }
         }
+
         Ok(self.dispose(&left, plan::policy_of(&left.state)).await?.end())
     }
 
@@ -135,32 +143,35 @@ impl Engine<'_> {
     ) -> Result<StepEnd> {
         let mut recorded = recorded.clone();
         let is_deleted = plan::is_deleting(policy, recorded.state.resource_type());
+
         if is_deleted {
             finish!(Box::pin(self.hand_stage_over(&recorded.logical_id, &recorded.state, None)).await?);
             finish!(Box::pin(self.take_out_of_stack(&recorded.state)).await?);
+
+            if let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await? {
+                finish!(self.change(recorded.becomes(state.clone())).await?);
+                recorded.state = state;
+            }
+        } else {
+            // Without the resource state, no later run would know a single-resource stack.
+            let provider = self.host.provider(choose(Subject::Existing(&recorded.state)));
+            if !provider.retain(&recorded.state).await {
+                return Ok(StepEnd::Unfinished);
+            }
         }
-        if is_deleted
-            && let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await?
-        {
-            finish!(self.change(recorded.becomes(state.clone())).await?);
-            recorded.state = state;
-        }
-        // Without the resource state, no later run would know a single-resource stack.
-        if !is_deleted
-            && !self.host.provider(choose(Subject::Existing(&recorded.state))).retain(&recorded.state).await
-        {
-            return Ok(StepEnd::Unfinished);
-        }
+
         let mut physical_resources = self.physical_resources(&recorded.logical_id, &recorded.state);
         // Shared parts go first, so that the last part says what the step has done, also if it takes several
         // invocations.
         physical_resources
             .sort_by_cached_key(|physical| self.other_users(&physical.identity, &recorded).is_empty());
+
         let last = if recorded.state.resource_type() == NESTED { None } else { physical_resources.pop() };
         let Some(last) = last else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
             return Ok(self.change(recorded.leaves()).await?.did(work));
         };
+
         // The state loses its parts one by one and leaves the record with the last, so another invocation can
         // go on with the rest.
         for physical in physical_resources {
@@ -169,6 +180,7 @@ impl Engine<'_> {
                 rest.remove_part(&physical.identifier, &physical.type_name);
                 rest.set_incomplete(true);
             }
+
             finish!(self.give_up(&recorded, &physical, policy, recorded.becomes(rest.clone())).await?.end());
             recorded.state = rest;
         }
@@ -186,23 +198,21 @@ impl Engine<'_> {
         then: Vec<Change>,
     ) -> Result<StepEnd> {
         let RecordedResource { logical_id, state, .. } = recorded;
-        let is_doubted = Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read();
-        let request = Request {
-            identifier: Some(physical.identifier.clone()),
+
+        let mut request = Request::new(Operation::Delete, logical_id, &physical.type_name, then);
+        request.identifier = Some(physical.identifier.clone());
+        if Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read() {
             // A delete that fails may have taken effect all the same, so the state is then marked to be read
             // again.
-            otherwise: if is_doubted {
-                recorded.becomes(ownership::after_failed_delete(state, physical))
-            } else {
-                Vec::new()
-            },
-            ..Request::new(Operation::Delete, logical_id, &physical.type_name, then)
-        };
+            request.otherwise = recorded.becomes(ownership::after_failed_delete(state, physical));
+        }
+
         if Safeguard::KeepSharedResources.is_on()
             && !self.other_users(&physical.identity, recorded).is_empty()
         {
             return Ok(Box::pin(self.hand_over(recorded, physical, request)).await?.did(Work::Note));
         }
+
         if !plan::is_deleting(policy, state.resource_type()) {
             if state.is_incomplete() {
                 // The physical id of the resource state may not name this part.
@@ -210,9 +220,11 @@ impl Engine<'_> {
             }
             return Ok(self.change(request.then).await?.did(Work::Retain));
         }
+
         if Box::pin(self.would_empty_what_stays(recorded)).await? {
             return Ok(self.change(request.then).await?.did(Work::Note));
         }
+
         Box::pin(self.check_former_stack(recorded)).await?;
         match self.ownership(recorded, physical).await? {
             Ownership::Own => {
@@ -240,13 +252,16 @@ impl Engine<'_> {
         if choose(Subject::Existing(state)).is_opaque() || !Safeguard::ProveOwnership.is_on() {
             return Ok(Ownership::Own);
         }
-        let schema = schema::lookup(&physical.type_name).unwrap_or_default();
+
         // Nobody else can get an id that was generated. A name from a template may have been freed and taken
         // again.
         let is_unique = has_generated_id(state);
-        let is_unsure =
-            remnant == Some(Remnant::Unproven) || !is_unique && (remnant.is_some() || state.is_doubtful());
+        let is_unproven = remnant == Some(Remnant::Unproven);
+        let is_unsure = is_unproven || !is_unique && (remnant.is_some() || state.is_doubtful());
+
+        let schema = schema::lookup(&physical.type_name).unwrap_or_default();
         let has_marks = can_be_marked(&schema) && state.token().is_some();
+
         if schema.provisionable() && (is_unsure || has_marks && !is_unique) {
             match self.read(state, &physical.type_name, &physical.identifier).await {
                 Ok(Some(live)) => {
@@ -256,7 +271,7 @@ impl Engine<'_> {
                         return Ok(ownership);
                     }
                 }
-                Ok(None) if remnant == Some(Remnant::Unproven) => return Ok(Ownership::Gone),
+                Ok(None) if is_unproven => return Ok(Ownership::Gone),
                 // A read may miss what is new, so a delete is sent all the same where that is allowed.
                 Ok(None) => return Ok(Ownership::Own),
                 Err(error) if is_unsure => return Err(error),
@@ -264,24 +279,39 @@ impl Engine<'_> {
                 Err(_) => {}
             }
         }
-        if remnant == Some(Remnant::Unproven) {
+
+        if is_unproven {
             return Ok(Ownership::Foreign("there is no proof that this stack created it".to_owned()));
         }
         if !is_unsure && (is_unique || has_marks) {
             return Ok(Ownership::Own);
         }
-        // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
+        self.ownership_by_records(state, physical).await
+    }
+
+    /// Takes a physical resource as the stack's own unless the record of another stack has it too.
+    async fn ownership_by_records(
+        &self,
+        state: &ResourceState,
+        physical: &PhysicalResource,
+    ) -> Result<Ownership> {
         let is_parent = |id: &str| {
             self.resources_of(id).iter().any(|recorded| physical.identity.belongs_to(&recorded.state))
         };
-        let is_exposed = physical.identity.is_attachment()
+
+        // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
+        let is_setting_outside = physical.identity.is_attachment()
             && services::has_existence_check(&physical.type_name)
             && !state.dependency_ids().any(is_parent);
-        let reach = if is_exposed || state.is_doubtful() { Reach::Estate } else { Reach::Run };
-        let owner = self.other_owner(&physical.identity, reach).await?;
-        Ok(owner.map_or(Ownership::Own, |owner| Ownership::Foreign(format!("{owner} has it in its state"))))
+        let reach = if is_setting_outside || state.is_doubtful() { Reach::Estate } else { Reach::Run };
+
+        match self.other_owner(&physical.identity, reach).await? {
+            Some(owner) => Ok(Ownership::Foreign(format!("{owner} has it in its state"))),
+            None => Ok(Ownership::Own),
+        }
     }
 
+    /// Adds to the request of a delete what its provider needs, and sends it.
     async fn send_delete(
         &self,
         state: &ResourceState,
@@ -294,12 +324,14 @@ impl Engine<'_> {
             let (body, placeholders) = with_placeholders(&custom::body(&properties, None))?;
             return self.call(Request { body, placeholders, ..request }, Some(state)).await;
         }
+
         let body = delete_options(state, takes_snapshot);
         let direct = |operation: Operation, body: Value| Request {
             identifier: Some(state.physical_id().to_owned()),
             body,
             ..Request::new(operation, &request.logical_id, state.resource_type(), Vec::new())
         };
+
         if body.is_object()
             && let Some(patch) = deletes::preparation(state.resource_type(), state.properties())
         {
@@ -309,11 +341,13 @@ impl Engine<'_> {
                 end => finish!(end?),
             }
         }
+
         if takes_snapshot && provider.has_own_stack() {
             finish!(self.call(direct(Operation::Delete, body), None).await?);
             // CloudFormation deletes the stack, and accepts that its resource is gone.
             return self.call(request, Some(state)).await;
         }
+
         let is_whole = request.type_name == state.resource_type();
         self.call(Request { body, ..request }, is_whole.then_some(state)).await
     }

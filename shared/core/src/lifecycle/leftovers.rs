@@ -65,7 +65,7 @@ impl Engine<'_> {
     /// Returns the resource of a step if AWS or a handler has refused to delete it.
     pub(super) fn left_by(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
         let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.logical_id);
-        self.current(&RecordedResource::of_delete(step)?).filter(|_| is_refused)
+        self.current(&RecordedResource::to_delete(step)?).filter(|_| is_refused)
     }
 
     pub(super) async fn note_failed_delete(&self, left: &RecordedResource) -> Result<()> {

@@ -124,7 +124,7 @@ impl Rollback<'_> {
         let Some(_locked) = engine.take(&engine.identities_of(id)).await? else {
             return Ok(StepEnd::Unfinished);
         };
-        let Some(mut own) = RecordedResource::of_delete(step).and_then(|planned| engine.current(&planned))
+        let Some(mut own) = RecordedResource::to_delete(step).and_then(|planned| engine.current(&planned))
         else {
             return Ok(StepEnd::Unchanged);
         };
@@ -162,7 +162,7 @@ impl Rollback<'_> {
             finish!(self.restore_retained(id).await?);
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
-        if self.engine.is_filled(id) {
+        if self.engine.has_resources_inside(id) {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
