@@ -50,24 +50,27 @@ pub fn consumers<'r>(
     exports: Option<&[String]>,
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Scan> {
-    let mut scan = Scan::default();
-    let mut found = BTreeSet::new();
-    let mut weak: Vec<(&RecordKey, &CfnImport)> = Vec::new();
+    let mut consumers = BTreeSet::new();
+    let mut cannot_say = Vec::new();
+
     // An import from CloudFormation does not name its source stack. It is found by the name of the export.
-    let mut owned: BTreeSet<String> = exports.into_iter().flatten().cloned().collect();
+    let mut exported: BTreeSet<String> = exports.into_iter().flatten().cloned().collect();
+    let mut cloudformation_imports: Vec<(&RecordKey, &CfnImport)> = Vec::new();
 
     for (key, record) in records {
-        let within = key.region == producer.region && is_within(key.stack.as_str(), &producer.stack);
         let record = record.map_err(|error| incomplete(producer, key, error.message()))?;
-        if within {
+        let is_in_same_region = key.region == producer.region;
+
+        if is_in_same_region && is_within(key.stack.as_str(), &producer.stack) {
             if exports.is_none() {
-                owned.extend(record.exports.keys().chain(&record.withdrawing).cloned());
+                exported.extend(record.exports.keys().chain(&record.withdrawing).cloned());
             }
             continue;
         }
-        if !record.says_imports && key.region == producer.region {
-            scan.cannot_say.push(key.clone());
+        if is_in_same_region && !record.says_imports {
+            cannot_say.push(key.clone());
         }
+
         let reads = record.reads.as_ref().map_err(|error| incomplete(producer, key, error.message()))?;
         for import in &reads.imports {
             let is_from_producer = import.source_region.eq_ignore_ascii_case(producer.region.as_str())
@@ -75,23 +78,26 @@ pub fn consumers<'r>(
             if !is_from_producer {
                 continue;
             }
-            let imported = exports.unwrap_or(std::slice::from_ref(&import.export_name)).iter();
-            let imported =
-                imported.filter(|name| **name == import.export_name || is_redacted(&import.export_name));
-            found.extend(imported.map(|name| Consumer { key: key.clone(), export: name.clone() }));
+
+            for name in exports.unwrap_or(std::slice::from_ref(&import.export_name)) {
+                if *name == import.export_name || is_redacted(&import.export_name) {
+                    consumers.insert(Consumer { key: key.clone(), export: name.clone() });
+                }
+            }
         }
-        weak.extend(reads.cfn_imports.iter().map(|import| (key, import)));
+        cloudformation_imports.extend(reads.cfn_imports.iter().map(|import| (key, import)));
     }
-    for (key, import) in weak {
+
+    for (key, import) in cloudformation_imports {
         if import.source_region.eq_ignore_ascii_case(producer.region.as_str())
-            && owned.contains(&import.export_name)
+            && exported.contains(&import.export_name)
         {
-            found.insert(Consumer { key: key.clone(), export: import.export_name.clone() });
+            consumers.insert(Consumer { key: key.clone(), export: import.export_name.clone() });
         }
     }
-    scan.consumers = found.into_iter().collect();
-    scan.cannot_say.sort();
-    Ok(scan)
+
+    cannot_say.sort();
+    Ok(Scan { consumers: consumers.into_iter().collect(), cannot_say })
 }
 
 /// Whether the command line tool has hidden a name because a secret went into it. It may then stand for any name.
@@ -158,44 +164,54 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     if scan.consumers.is_empty() {
         return Ok(());
     }
+
     let consumers = scan.by_consumer();
-    let list: Vec<String> = consumers
-        .iter()
-        .map(|(key, exports)| format!("{key} imports {}", quoted(exports.iter().copied())))
-        .collect();
-    let list = abridged(&list, NAMED, "; ");
-    let commands = destroy_commands(consumers.keys().copied());
-    let message = match intent {
-        Intent::Destroy => format!("{producer} cannot be destroyed while others import from it: {list}"),
-        Intent::Withdraw(withdrawals) => {
-            let is_imported =
-                |gone: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == gone.name);
-            let imported: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
-            let why = abridged(&imported.iter().copied().map(reason).collect::<Vec<_>>(), NAMED, "; ");
-            let why = if why.is_empty() { why } else { format!(" ({why})") };
-            // The consumers keep all exports, and the run refuses only to change their values
-            // (`onExportChange`).
-            if !imported.is_empty() && imported.iter().all(|gone| gone.why == Why::Changes) {
-                let message = format!("{producer} cannot change what others import: {list}{why}");
-                return Err(refusal(producer, scan, message).hint(
-                    "deploy these stacks in the same execution, so that they get the new values, or leave out `onExportChange`",
-                ));
-            }
-            format!("{producer} cannot remove what others import: {list}{why}")
-        }
+    let mut imports = Vec::new();
+    for (key, exports) in &consumers {
+        imports.push(format!("{key} imports {}", quoted(exports.iter().copied())));
+    }
+    let imports = abridged(&imports, NAMED, "; ");
+
+    let Intent::Withdraw(withdrawals) = intent else {
+        let message = format!("{producer} cannot be destroyed while others import from it: {imports}");
+        return Err(refusal(producer, scan, message).hint(ways_out(scan, intent)));
     };
+
+    let is_imported = |gone: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == gone.name);
+    let imported: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
+    let reasons: Vec<String> = imported.iter().copied().map(reason).collect();
+    let why =
+        if reasons.is_empty() { String::new() } else { format!(" ({})", abridged(&reasons, NAMED, "; ")) };
+
+    // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
+    if !imported.is_empty() && imported.iter().all(|gone| gone.why == Why::Changes) {
+        let message = format!("{producer} cannot change what others import: {imports}{why}");
+        return Err(refusal(producer, scan, message).hint(
+            "deploy these stacks in the same execution, so that they get the new values, or leave out `onExportChange`",
+        ));
+    }
+
+    let message = format!("{producer} cannot remove what others import: {imports}{why}");
+    Err(refusal(producer, scan, message).hint(ways_out(scan, intent)))
+}
+
+/// Returns the hint that says how to get rid of the consumers.
+fn ways_out(scan: &Scan, intent: Intent<'_>) -> String {
+    let commands = destroy_commands(scan.consumers.iter().map(|consumer| &consumer.key));
     let mut hint = format!(
         "either destroy the consumers first: {commands}; \
          or remove their `Fn::ImportValue`, deploy them, and start this run again"
     );
+
     if let Intent::Withdraw(_) = intent {
         hint.push_str(
             " (a consumer that stops importing, or is to get the new value, may be deployed in the same execution, \
              which `--update-consumers` does for new values; `--retire-exports` keeps a removed export for them)",
         );
     }
+
     hint.push_str(". There is no way to force it; `Fn::GetStackOutput` reads without protecting");
-    Err(refusal(producer, scan, message).hint(hint))
+    hint
 }
 
 /// Returns the commands that destroy stacks, one for each region.
@@ -205,15 +221,18 @@ pub(super) fn destroy_commands<'k>(stacks: impl Iterator<Item = &'k RecordKey>) 
         // A nested stack goes only with its root.
         regions.entry(key.region.as_str()).or_default().insert(key.stack.root().to_string());
     }
-    let command = |(region, stacks): (&&str, &BTreeSet<String>)| {
+
+    let mut commands = Vec::new();
+    for (region, stacks) in &regions {
         let named: Vec<&str> = stacks.iter().take(10).map(String::as_str).collect();
         let command = format!("`cdkdctl destroy {} --region {region}`", named.join(" "));
-        match stacks.len() - named.len() {
+
+        commands.push(match stacks.len() - named.len() {
             0 => command,
             more => format!("{command} and {more} more"),
-        }
-    };
-    regions.iter().map(command).collect::<Vec<_>>().join(" and ")
+        });
+    }
+    commands.join(" and ")
 }
 
 /// Says why an export is taken away.
@@ -324,27 +343,28 @@ pub fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
     let in_use: Vec<(&RecordKey, &Scan)> =
         scans.iter().filter(|(_, scan)| !scan.consumers.is_empty()).collect();
     let Some((first, _)) = in_use.first() else { return Ok(()) };
+
     let mut all = Scan::default();
-    all.consumers.extend(in_use.iter().flat_map(|(_, scan)| scan.consumers.iter().cloned()));
+    let mut imports = BTreeSet::new();
+    for (producer, scan) in &in_use {
+        for consumer in &scan.consumers {
+            all.consumers.push(consumer.clone());
+            imports.insert(format!("{} imports `{}` of {producer}", consumer.key, consumer.export));
+        }
+    }
     all.consumers.sort();
+
     let Err(error) = refuse(first, &all, Intent::Destroy) else { return Ok(()) };
     if in_use.len() == 1 {
         return Err(error);
     }
+
     let producers: Vec<String> = in_use.iter().map(|(key, _)| key.to_string()).collect();
-    let consumers: BTreeSet<String> = in_use
-        .iter()
-        .flat_map(|(producer, scan)| {
-            scan.consumers
-                .iter()
-                .map(move |consumer| format!("{} imports `{}` of {producer}", consumer.key, consumer.export))
-        })
-        .collect();
-    let consumers: Vec<String> = consumers.into_iter().collect();
+    let imports: Vec<String> = imports.into_iter().collect();
     let message = format!(
         "{} cannot be destroyed while others import from them: {}",
         abridged(&producers, 20, ", "),
-        abridged(&consumers, 50, "; ")
+        abridged(&imports, 50, "; ")
     );
     Err(error.with_message(message))
 }
