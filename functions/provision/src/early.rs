@@ -20,7 +20,9 @@ use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 
 use crate::host::AwsHost;
-use crate::{Job, Response, Status, in_session, margin_of, note_stack_id, options_of, undo};
+use crate::jobs::{Job, deploy_options, note_stack_id, undo};
+use crate::response::{Response, Status};
+use crate::session::{in_session, time_margin};
 
 /// The shortest and the longest pause between two reads of the producers, in milliseconds. Between them, it is a fiftieth of the wait
 /// so far.
@@ -38,7 +40,7 @@ pub(crate) struct Round<'r> {
 /// Creates what is ready, and returns when more is, when the turn has come, or when the time is over.
 pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackRef) -> Result<Response> {
     let documents = invocation.runs.documents(run);
-    let margin = margin_of(invocation);
+    let margin = time_margin(invocation);
     let (config, plan) = futures::try_join!(documents.read::<RunConfig>(), documents.early_plan(&stack))?;
     let round = Round { invocation, run, plan, producers: RefCell::default(), next: Cell::new(None) };
     let mut is_done = true;
@@ -104,7 +106,7 @@ impl Round<'_> {
         let plan = steps_of(&self.plan)?.into_plan();
         let planned = PlannedStack::new(plan, inputs, &self.invocation.settings.account, &stack_id)?;
         let tree = planned.tree()?;
-        let options = options_of(session, config)?;
+        let options = deploy_options(session, config)?;
         let creating = Box::pin(engine.create_early(&tree, &planned.plan, &self.plan.ready, &options));
         let end = match future::select(creating, pin!(self.watch())).await {
             Either::Left((end, _)) => end?,
@@ -184,8 +186,13 @@ impl Rollback {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         };
         Ok(
-            match Box::pin(engine.roll_back(&plan, &options_of(session, config)?, error, UndoScope::Whole))
-                .await?
+            match Box::pin(engine.roll_back(
+                &plan,
+                &deploy_options(session, config)?,
+                error,
+                UndoScope::Whole,
+            ))
+            .await?
             {
                 Worked::Failed(error, UnfinishedState::RolledBack) => Worked::Failed(error, self.outcome),
                 worked => worked,

@@ -1,0 +1,221 @@
+//! The jobs of `provision`. Each reads the plan of the stack, hands it to the engine, and keeps the proxy stack in step.
+
+use cdkd_aws::store::stack::Session;
+use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, UndoScope, Worked};
+use cdkd_core::run::documents::adoption::ProbedAttributes;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::stack::PlannedStack;
+use cdkd_core::run::steps::abort::UnfinishedState;
+use cdkd_core::run::steps::apply::is_raised;
+use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
+use cdkd_core::run::steps::clean_up;
+use cdkd_core::run::steps::watch::error_of_stack;
+use cdkd_core::run::{RunOperation, StackRef};
+use cdkd_core::{Error, Result, plan};
+
+use crate::early;
+use crate::host::AwsHost;
+
+/// What an invocation does under the lock of its stack.
+pub(crate) enum Job<'j> {
+    Recover,
+    CreateEarly(&'j early::Round<'j>),
+    Apply,
+    RollBack(early::Rollback),
+    Undo(UndoScope),
+    PublishProxy,
+    CleanUp,
+}
+
+pub(crate) async fn work(
+    engine: &Engine<'_>,
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    job: &Job<'_>,
+    stack: &StackRef,
+) -> Result<Worked> {
+    let Session { run, key, .. } = host.exports.session;
+
+    match job {
+        // All stacks of a run are recovered in one state, so only the error can say which has failed.
+        Job::Recover => engine
+            .recover()
+            .await
+            .map_err(|error| error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())),
+        Job::Apply => Box::pin(apply(engine, host, config, stack)).await,
+        Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
+        Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
+        Job::Undo(scope) => Box::pin(undo(engine, host, config, stack, error_of_stack(), *scope)).await,
+        Job::PublishProxy => match Box::pin(publish_proxy(host, config, stack, job)).await {
+            Ok(_) => Ok(Worked::Done { deletes: 0 }),
+            Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
+        },
+        Job::CleanUp if run.operation == RunOperation::Destroy => {
+            Box::pin(destroy(engine, host, config)).await
+        }
+        Job::CleanUp => match Box::pin(delete_left_over(engine, host, config, stack)).await {
+            Ok(worked) => Ok(worked),
+            Err(error) => clean_up::after_failure(&error).map(|left| Worked::Failed(error, left)),
+        },
+    }
+}
+
+/// Creates, updates and replaces resources. If that fails, the engine rolls the stack back.
+async fn apply(
+    engine: &Engine<'_>,
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<Worked> {
+    let exports = &host.exports;
+    let Session { invocation, run, key, found, .. } = exports.session;
+
+    let planned = read_plan(host, config, stack).await?;
+    let deploy = config.deploy()?;
+    let probed = invocation.runs.documents(run).read_if_written::<ProbedAttributes>().await?;
+    let adopted = deploy.stack(key)?.adopted.as_ref();
+    let adoption = adopted.map(|stack| Adoption { stack, probed: probed.as_deref() });
+    let options = DeployOptions { adoption, ..deploy_options(exports.session, config)? };
+
+    let tree = planned.tree()?;
+    let plan = &planned.plan;
+    if adopted.is_some_and(|adopted| adopted.keeps_id) {
+        exports.note_kept_id().await?;
+    }
+
+    let applying = Box::pin(engine.apply(&tree, plan, &options));
+    let Some(proxy) = &plan.proxy else { return applying.await };
+
+    if let Some(adopted) = adopted {
+        // The stack of CloudFormation becomes the proxy stack at the end of the adoption.
+        exports.note_proxy(proxy.settings).await?;
+        exports.note_read_outputs(&adopted.read_outputs).await?;
+        return applying.await;
+    }
+
+    let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
+        Ok(()) => applying.await?,
+        // Only an invocation that has made no call so far can say that everything is as before.
+        Err(error) if is_raised(&error) || found.intents > 0 => return Err(error),
+        Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
+    };
+
+    match worked {
+        // At least one delete is reported so that the clean-up runs, because that gives the proxy stack the
+        // new exports.
+        Worked::Done { deletes } => Ok(Worked::Done { deletes: deletes.max(1) }),
+        Worked::Failed(_, UnfinishedState::RolledBack) => {
+            Box::pin(exports.restore_proxy(stack, proxy)).await;
+            Ok(worked)
+        }
+        other => Ok(other),
+    }
+}
+
+/// Rolls back what the run has applied, as far as `scope` says. `error` is the reason.
+pub(crate) async fn undo(
+    engine: &Engine<'_>,
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    stack: &StackRef,
+    error: Error,
+    scope: UndoScope,
+) -> Result<Worked> {
+    let plan = read_plan(host, config, stack).await?.plan;
+    let options = deploy_options(host.exports.session, config)?;
+
+    let worked = Box::pin(engine.roll_back(&plan, &options, error, scope)).await?;
+
+    if let (Some(proxy), Worked::Failed(_, UnfinishedState::RolledBack)) = (&plan.proxy, &worked) {
+        Box::pin(host.exports.restore_proxy(stack, proxy)).await;
+    }
+    Ok(worked)
+}
+
+/// Deletes or retains all resources of the stack, and deletes its proxy stack.
+async fn destroy(engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) -> Result<Worked> {
+    let task = config.destroy()?;
+    let plan = plan::destroy(&host.exports.session.key, &host.record().borrow(), &task.retained())?;
+    let has_proxy = host.record().borrow().proxy().has_any() || host.record().borrow().proxy_keeps_id();
+
+    let deleting = Box::pin(engine.destroy(plan.deletes));
+    if has_proxy && !task.retain_all {
+        Box::pin(host.exports.destroy_with_proxy(deleting)).await
+    } else {
+        deleting.await
+    }
+}
+
+/// Carries out the clean-up of a deploy.
+async fn delete_left_over(
+    engine: &Engine<'_>,
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<Worked> {
+    let exports = &host.exports;
+    let planned = Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)).await?;
+    let plan = &planned.plan;
+    exports.withdraw_held(stack, &plan.held).await?;
+
+    let options = deploy_options(exports.session, config)?;
+    let worked = Box::pin(engine.clean_up(&planned.tree()?, plan, &options)).await?;
+
+    if let (Some(proxy), Worked::Done { .. }) = (&plan.proxy, &worked) {
+        Box::pin(exports.close_proxy(plan, proxy)).await?;
+    }
+    Ok(worked)
+}
+
+/// Gives the proxy stack, if there is one, what the stack has published. Returns the stack with its plan.
+async fn publish_proxy(
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    stack: &StackRef,
+    job: &Job<'_>,
+) -> Result<PlannedStack> {
+    let mut planned = read_plan(host, config, stack).await?;
+
+    // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
+    if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
+        planned.plan.proxy = None;
+    }
+
+    if let Some(proxy) = &planned.plan.proxy {
+        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, matches!(job, Job::CleanUp))).await?;
+    }
+    Ok(planned)
+}
+
+pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {
+    let Session { run, key, found, .. } = session;
+    let deploy = config.deploy()?;
+    let stack = deploy.stack(key)?;
+
+    Ok(DeployOptions {
+        execution: &run.execution,
+        rollback: deploy.options.rollback,
+        wait: deploy.options.wait,
+        reads_from_run: config.reads_from_run(key),
+        adoption: None,
+        macro_check: stack.macro_check(),
+        restoration: stack.restoration.as_ref(),
+        undo: found.undo.as_ref(),
+    })
+}
+
+/// Returns the stack with its plan, and puts its id on record.
+async fn read_plan(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
+    let session = host.exports.session;
+    let stack_id = note_stack_id(host).await;
+    session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
+}
+
+/// Returns the `AWS::StackId`, which it puts on record.
+pub(crate) async fn note_stack_id(host: &AwsHost<'_>) -> String {
+    let session = host.exports.session;
+    let is_stored = host.exports.records.lock().await.stored("").is_some();
+
+    note_deploy(&mut host.record().borrow_mut(), is_stored, &session.stack_id);
+    stack_id_of(&host.record().borrow(), &session.stack_id)
+}

@@ -1,0 +1,56 @@
+//! The response of `provision`, by which the state machine chooses the next state.
+
+use cdkd_aws::edge::CaughtError;
+use cdkd_core::Error;
+use cdkd_core::lifecycle::Worked;
+use cdkd_core::run::StackRef;
+use serde::Serialize;
+
+#[derive(Serialize)]
+pub(crate) struct Response {
+    pub status: Status,
+    /// How many resources are to be deleted. This is 0 until it is known.
+    pub deletes: usize,
+    /// The error with which the stack fails. With `done`, the stack is rolled back, and stays locked because the run watches alarms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<CaughtError>,
+    /// Whether the stack has an error, and is not rolled back yet because later stacks may have started early.
+    #[serde(rename = "awaitsConsumers", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_consumers: bool,
+    pub stack: StackRef,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Status {
+    /// Work is left, so the function has to be invoked again.
+    More,
+    /// Further early creates have their values, so the next round has to be planned.
+    Outdated,
+    Done,
+    Failed,
+}
+
+impl Response {
+    pub const fn new(status: Status, stack: StackRef) -> Self {
+        Self { status, deletes: 0, error: None, awaits_consumers: false, stack }
+    }
+
+    pub fn from_work(worked: Worked, stack: StackRef) -> Self {
+        match worked {
+            Worked::Unfinished { deletes } => Self { deletes, ..Self::new(Status::More, stack) },
+            Worked::Done { deletes } => Self { deletes, ..Self::new(Status::Done, stack) },
+            Worked::Failed(error, left) => {
+                Self::new(Status::Failed, stack).with_error(&error.detail("outcome", left.name()))
+            }
+            Worked::Restored(error) => Self::new(Status::Done, stack).with_error(&error),
+            Worked::AwaitsConsumers(error) => {
+                Self { awaits_consumers: true, ..Self::new(Status::Done, stack).with_error(&error) }
+            }
+        }
+    }
+
+    fn with_error(self, error: &Error) -> Self {
+        Self { error: Some(CaughtError::from(error)), ..self }
+    }
+}

@@ -1,0 +1,183 @@
+//! What surrounds each job of `provision`: the lock and the role of the stack before it, and the save of its records after it.
+
+use std::time::Duration;
+
+use cdkd_aws::Invocation;
+use cdkd_aws::store::revisions::Fetched;
+use cdkd_aws::store::stack::{Session, StackRecordStore};
+use cdkd_core::Result;
+use cdkd_core::lifecycle::{Engine, Settings, StepLog, Worked};
+use cdkd_core::protocol::call::TimeBudget;
+use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::early::EarlyPlan;
+use cdkd_core::run::steps::apply::Done;
+use cdkd_core::run::steps::begin::note_first_ownership;
+use cdkd_core::run::steps::resolve::PlanDocument;
+use cdkd_core::run::{Document as _, Run, RunOperation, StackRef, stack_role};
+
+use crate::context::Context;
+use crate::host::AwsHost;
+use crate::jobs::{Job, work};
+use crate::progress::Reporter;
+
+/// Returns the time that is kept free to save the records and to answer: a fifth, but 1.5 to 15 seconds.
+pub(crate) fn time_margin(invocation: &Invocation) -> Duration {
+    (invocation.left(Duration::ZERO) / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15))
+}
+
+/// Does a job under the lock of the stack. Returns its end, and the stack as the next step needs it.
+pub(crate) async fn in_session(
+    invocation: &Invocation,
+    run: &Run,
+    stack: &StackRef,
+    job: &Job<'_>,
+) -> Result<(Worked, StackRef)> {
+    let margin = time_margin(invocation);
+    let documents = invocation.runs.documents(run);
+
+    let worked = Session::work_on(invocation, run, stack, async |session| {
+        let mut records = session.record().await?;
+        if let Job::RollBack(rollback) = job
+            && let Some(worked) = rollback.without_calls(session, records.record.is_empty())
+        {
+            // Leaving the session says that the journal is on record.
+            if !session.found.changes.is_empty() {
+                records.save().await?;
+            }
+            return Ok(Ok((worked, stack.clone())));
+        }
+
+        let config = documents.read::<RunConfig>().await?;
+        if !matches!(job, Job::Apply) {
+            documents.recall_locks_of_large_run().await;
+        }
+
+        let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
+        let context = Context::new(session, acting, records.record.clone(), margin);
+        let host = AwsHost::new(&context, records, &config);
+        let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
+
+        let continues = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
+        let reporter = Reporter::new(session, &engine.log, continues);
+        let worked = reporter.follow(Box::pin(work(&engine, &host, &config, job, stack))).await;
+
+        // The record has to say what is true, even after a failure.
+        let mut records = host.exports.records.lock().await;
+        records.record = context.record.borrow().clone();
+
+        let waits_next = matches!(job, Job::CreateEarly(_) | Job::RollBack(_))
+            || matches!(worked, Ok(Worked::AwaitsConsumers(_)));
+        match reporter.end(waits_next, Box::pin(save(session, stack, &engine.log, &mut records))).await {
+            Ok(stack) => Ok(worked.map(|worked| (worked, stack))),
+            // If the work has failed too, its error came first and is the one to report.
+            Err(error) => Err(worked.err().unwrap_or(error)),
+        }
+    });
+
+    let worked = match job {
+        Job::Recover => worked.await,
+        _ => documents.while_reading_ahead(stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
+    };
+
+    // The outer result is that of the session and the save, and the inner one that of the work.
+    let (worked, journal) = worked?;
+    let (worked, stack) = worked?;
+    Ok((worked, stack.with_journal(journal)))
+}
+
+/// Returns the invocation with the role of this step. That role is on record before the first call, for whoever finishes the calls.
+async fn assume_role(
+    session: &Session,
+    config: &RunConfig,
+    job: &Job<'_>,
+    records: &mut StackRecordStore,
+) -> Result<Invocation> {
+    let Session { invocation, key, run, found, .. } = session;
+
+    if matches!(job, Job::Recover) {
+        let role = stack_role::of_recovery(&records.record, !found.open.is_empty());
+        return invocation.acting_as(role.as_ref()).await;
+    }
+
+    let role = if run.operation == RunOperation::Destroy {
+        let revisions = invocation.state.revisions(key);
+        let source =
+            revisions.source(records.all_stored().iter().map(|(path, record)| (path.as_str(), record)));
+        stack_role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
+    } else {
+        config.deploy()?.stack(key)?.role.clone()
+    };
+    let acting = invocation.acting_as(role.as_ref()).await?;
+
+    // The mark is stored before the first delete, so that it is there however the run ends.
+    let begins_destroy = run.operation == RunOperation::Destroy
+        && records.stored("").is_some_and(|record| !record.is_being_destroyed());
+    if begins_destroy {
+        records.record.set_being_destroyed(true);
+    }
+
+    let stack_config = config.deploy().and_then(|task| task.stack(key));
+    let has_new_ownership =
+        stack_config.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
+
+    if stack_role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
+        records.save().await?;
+    }
+    Ok(acting)
+}
+
+/// Saves the records and writes down what the invocation did. Returns the stack with the digest of that
+/// document, for later steps.
+async fn save(
+    session: &Session,
+    stack: &StackRef,
+    log: &StepLog,
+    records: &mut StackRecordStore,
+) -> Result<StackRef> {
+    let (saved, written) = futures::join!(records.save(), write_done(session, stack, log));
+    saved.and(written)
+}
+
+async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Result<StackRef> {
+    let steps = log.done.take();
+    let failed = log.failed.take();
+
+    // An earlier try of this invocation may have done all of its work, and written that down.
+    if steps.is_empty() && failed.is_empty() && session.found.intents == 0 {
+        return Ok(stack.clone());
+    }
+
+    let done = Done { execution: session.run.execution.clone(), steps, failed };
+    let documents = session.invocation.runs.documents(&session.run);
+    let name = Done::name(Done::count(stack));
+
+    // An earlier try of this invocation did a part of the work, but its response was lost.
+    let merge = |mut earlier: Done, now: Done| {
+        earlier.steps.extend(now.steps);
+        earlier.failed.extend(now.failed);
+        (earlier, true)
+    };
+    Ok(documents.write_once(stack, &name, done, merge).await?.1)
+}
+
+fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> Settings {
+    let Session { key, nonce, .. } = context.session;
+    let invocation = &context.acting;
+    let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+    let role = invocation.settings.exec_role.as_deref().unwrap_or_default();
+
+    Settings {
+        budget: TimeBudget {
+            key: key.clone(),
+            nonce: nonce.clone(),
+            ends: invocation.deadline.saturating_sub(millis(context.margin)),
+            acting_role: role.rsplit('/').next().unwrap_or_default().to_owned(),
+            in_use_until: 0,
+        },
+        // The options of this run say nothing about the calls of an earlier one.
+        routing: invocation
+            .settings
+            .routing(key, if matches!(job, Job::Recover) { None } else { Some(config) }),
+        permission_delay: millis(invocation.settings.permission_delay),
+    }
+}
