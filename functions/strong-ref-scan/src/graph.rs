@@ -49,7 +49,7 @@ async fn respond_or_store(invocation: &Invocation, graph: Value, format: Format)
         Value::String(text) if text.len() > LARGEST => invocation.runs.write_text(&key, text).await?,
         Value::String(text) => return Ok(json!({ "format": format.name(), "graph": text })),
         document if document.to_string().len() > LARGEST => {
-            invocation.runs.write_json(&key, &document).await?
+            invocation.runs.write_json(&key, &document).await?;
         }
         document => return Ok(document),
     }

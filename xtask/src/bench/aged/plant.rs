@@ -28,7 +28,7 @@ type Result<T> = std::result::Result<T, String>;
 /// Replaces the log and the histories by those of all deploys, and adds their versions, revisions and documents of runs.
 pub fn deploys(aws: &LocalAws) -> Result<()> {
     let listed = aws.api().list_objects(aws.state_bucket(), &log::listed_folder(PREFIX))?;
-    let log = Log::of_listing(listed.iter().map(String::as_str), PREFIX);
+    let log = Log::from_object_keys(listed.iter().map(String::as_str), PREFIX);
     let apps = (0..APPS).map(|app| PlantedApp::read(aws, &log, app)).collect::<Result<Vec<_>>>()?;
 
     for version in aws.api().list_versions(aws.state_bucket(), &log::listed_folder(PREFIX))? {
