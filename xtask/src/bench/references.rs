@@ -11,8 +11,8 @@ const SIZES: [u32; 3] = [100, 1_000, 10_000];
 const TIMES: f64 = 1.2;
 /// With fewer records, the times are so short that a few milliseconds of noise would decide about that bound.
 const SMALLEST_COMPARED: u32 = 1_000;
-/// The seconds that a scan may take at the largest size if `references.json` is current.
-const CURRENT: f64 = 1.0;
+/// The share of that time which a scan may take at the largest size if `references.json` is current.
+const CURRENT: f64 = 0.14;
 /// The megabytes that may be resident at the largest size.
 const RESIDENT: f64 = 128.0;
 /// The seconds that a batch of events may take: half the time limit of `rebuild-index`.
@@ -156,7 +156,7 @@ fn of_size(records: u32) -> Result<Vec<Row>, String> {
         let row = Row::new(format!("{records}: {name} / that"), times, "times");
         rows.push(if records >= SMALLEST_COMPARED { row.below(TIMES) } else { row });
     }
-    let known = Row::new(format!("{records}: scan, current"), known, "s");
+    let known = Row::new(format!("{records}: scan, current / that"), known / bare, "times");
     rows.push(if last { known.below(CURRENT) } else { known });
     for (name, steps) in [
         ("scan, nothing known", &["forget", "scan"][..]),
