@@ -15,6 +15,7 @@ use cdkd_core::garbage::{Count, Protection, Reason, StoredAsset, count, images, 
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::Region;
 use cdkd_core::text::several;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -55,7 +56,7 @@ struct Report<'a> {
 struct ReportedAsset<'a> {
     name: &'a str,
     bytes: u64,
-    published: i64,
+    published: Timestamp,
     reason: Reason,
 }
 
@@ -133,14 +134,14 @@ async fn collect(
     region: &Region,
     storage: &Storage,
     unused: &[&StoredAsset],
-    now: i64,
+    now: Timestamp,
     margin: Duration,
 ) -> Result<Vec<Reason>> {
     let names = names(unused);
     let mut refused = BTreeSet::new();
     loop {
         let most = if invocation.left(margin).is_zero() { 0 } else { BATCH };
-        let until = settings::now() + millis(DELETES_FOR + AFTERMATH);
+        let until = settings::now() + DELETES_FOR + AFTERMATH;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();
         invocation
@@ -231,8 +232,4 @@ async fn report(
     Ok(
         json!({ "message": message, "done": done, "dryRun": payload.dry_run, "counts": counts, "report": report }),
     )
-}
-
-fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }

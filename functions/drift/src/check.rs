@@ -59,7 +59,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         }
         let stack_check = Checker { invocation, key, rates: &rates };
         let begun = system::now();
-        let until = settings::now() + if accepts { LOCK_TIMEOUT } else { 0 };
+        let until = settings::now() + if accepts { LOCK_TIMEOUT } else { Duration::ZERO };
         let mut stack = loop {
             let result = system::timeout(invocation.left(reserve), stack_check.stack(&others)).await;
             let result = result.unwrap_or_else(|_| Err(too_large(key)));
@@ -260,7 +260,7 @@ impl Checker<'_> {
             if !throttled || tries == TRIES {
                 return response.map_err(|refused| refused.error);
             }
-            system::sleep(settings::jitter(Duration::from_millis(schedule::backoff(tries)))).await;
+            system::sleep(settings::jitter(schedule::backoff(tries))).await;
             tries += 1;
         }
     }

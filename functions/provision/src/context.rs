@@ -22,6 +22,7 @@ use cdkd_core::secrets::comparison::{Comparison, UndecidedValue, has_bare_mask};
 use cdkd_core::secrets::redactor::SecretFlow;
 use cdkd_core::services;
 use cdkd_core::state::{Record, ResourceState};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Node;
 use serde_json::Value;
 
@@ -91,7 +92,7 @@ impl<'s> Context<'s> {
 
     /// Notes whether the response to a request of the time `sent` asks for fewer calls. Cloud Control passes on what it
     /// was told itself.
-    pub fn note_rate(&self, rate: &str, sent: i64, response: &ProviderResult<Progress>) {
+    pub fn note_rate(&self, rate: &str, sent: Timestamp, response: &ProviderResult<Progress>) {
         let is_throttled = match response {
             Err(refused) => refused.throttled,
             Ok(Progress { status: Status::Failed { code, message }, .. }) => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cdkd_aws::system;
+use cdkd_core::arn::Arn;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::Region;
 use cdkd_core::provider::diagnosis::{Sources, diagnose};
@@ -37,7 +38,8 @@ impl Sources for Context<'_> {
     }
 
     async fn learn(&self, arn: &str) -> bool {
-        let service = if arn.split(':').nth(2) == Some("ssm") { "ssm-secure" } else { "secretsmanager" };
+        let is_parameter = Arn::parse(arn).is_some_and(|arn| arn.service == "ssm");
+        let service = if is_parameter { "ssm-secure" } else { "secretsmanager" };
         let secret = Secret::own(format!("{{{{resolve:{service}:{arn}}}}}"));
         self.secrets.reader.read_secrets([&secret]).await.is_ok()
     }

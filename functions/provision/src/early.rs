@@ -24,10 +24,10 @@ use crate::jobs::{Job, deploy_options, note_stack_id, undo};
 use crate::response::{Response, Status};
 use crate::session::{in_session, time_margin};
 
-/// The shortest and the longest pause between two reads of the producers, in milliseconds. Between them, it is a fiftieth of the wait
+/// The shortest and the longest pause between two reads of the producers. Between them, it is a fiftieth of the wait
 /// so far.
-const SHORTEST_PAUSE: u64 = 200;
-const LONGEST_PAUSE: u64 = 2000;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(200);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) struct Round<'r> {
     invocation: &'r Invocation,
@@ -86,8 +86,8 @@ impl Round<'_> {
         let keys = self.plan.start.watched();
         let since = settings::now();
         loop {
-            let waited = settings::now().abs_diff(since);
-            system::sleep(Duration::from_millis((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE))).await;
+            let waited = system::since(since);
+            system::sleep((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
             if let Err(error) = self.read(&keys).await {
                 tracing::warn!(error = error.message(), "the stack waits for its turn");
                 self.next.set(Some(NextStep::Turn));

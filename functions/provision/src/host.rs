@@ -26,6 +26,7 @@ use cdkd_core::services::Operation;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::Lookups;
 use cdkd_core::template::macros::Confirmation;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Node;
 use cdkd_core::{Error, Result};
 use serde_json::{Map, Value};
@@ -87,19 +88,18 @@ impl<'s> AwsHost<'s> {
 }
 
 impl Host for AwsHost<'_> {
-    fn now(&self) -> i64 {
+    fn now(&self) -> Timestamp {
         settings::now()
     }
 
-    fn sleep(&self, millis: u64, jitter: bool) -> Pending<'_, ()> {
-        let wait = Duration::from_millis(millis);
-        system::sleep(if jitter { settings::jitter(wait) } else { wait })
+    fn sleep(&self, duration: Duration, jitter: bool) -> Pending<'_, ()> {
+        system::sleep(if jitter { settings::jitter(duration) } else { duration })
     }
 
-    fn locked_since(&self) -> Pending<'_, Result<i64>> {
+    fn locked_since(&self) -> Pending<'_, Result<Timestamp>> {
         let Session { invocation, key, .. } = self.context.session;
         Box::pin(async move {
-            Ok(invocation.state.records().read_lock(key).await?.map_or(0, |lock| lock.since()))
+            Ok(invocation.state.records().read_lock(key).await?.map_or(Timestamp::EPOCH, |lock| lock.since()))
         })
     }
 

@@ -14,6 +14,7 @@ use cdkd_core::run::steps::apply::Done;
 use cdkd_core::run::steps::begin::note_first_ownership;
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef, stack_role};
+use cdkd_core::timestamp::Timestamp;
 
 use crate::context::Context;
 use crate::host::AwsHost;
@@ -163,21 +164,20 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
 fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> Settings {
     let Session { key, nonce, .. } = context.session;
     let invocation = &context.acting;
-    let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
     let role = invocation.settings.exec_role.as_deref().unwrap_or_default();
 
     Settings {
         budget: TimeBudget {
             key: key.clone(),
             nonce: nonce.clone(),
-            ends: invocation.deadline.saturating_sub(millis(context.margin)),
+            ends: invocation.deadline - context.margin,
             acting_role: role.rsplit('/').next().unwrap_or_default().to_owned(),
-            in_use_until: 0,
+            in_use_until: Timestamp::EPOCH,
         },
         // The options of this run say nothing about the calls of an earlier one.
         routing: invocation
             .settings
             .routing(key, if matches!(job, Job::Recover) { None } else { Some(config) }),
-        permission_delay: millis(invocation.settings.permission_delay),
+        permission_delay: invocation.settings.permission_delay,
     }
 }

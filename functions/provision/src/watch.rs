@@ -1,6 +1,7 @@
 //! Looks at the alarms of a deploy between the steps of an apply.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use cdkd_aws::clients::alarms;
 use cdkd_aws::settings;
@@ -9,19 +10,20 @@ use cdkd_core::Result;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::steps::watch::AlarmProblem;
+use cdkd_core::timestamp::Timestamp;
 
-/// The shortest time between two looks of an invocation, in milliseconds.
-const PAUSE: i64 = 10_000;
+/// The shortest time between two polls of the alarms by one invocation.
+const PAUSE: Duration = Duration::from_secs(10);
 
 pub(crate) struct Watch<'s> {
     session: &'s Session,
     triggers: Option<RollbackTriggers>,
-    next_look: Cell<i64>,
+    next_poll: Cell<Timestamp>,
 }
 
 impl<'s> Watch<'s> {
     pub const fn new(session: &'s Session, triggers: Option<RollbackTriggers>) -> Self {
-        Self { session, triggers, next_look: Cell::new(0) }
+        Self { session, triggers, next_poll: Cell::new(Timestamp::EPOCH) }
     }
 
     /// Fails if an alarm has gone off. A look that fails interrupts nothing, because the one after the apply reads the whole history.
@@ -30,10 +32,10 @@ impl<'s> Watch<'s> {
         let Some(triggers) = self.triggers.as_ref() else {
             return Ok(());
         };
-        if now < self.next_look.get() {
+        if now < self.next_poll.get() {
             return Ok(());
         }
-        self.next_look.set(now + PAUSE);
+        self.next_poll.set(now + PAUSE);
         match Box::pin(self.look(triggers)).await {
             Ok(problem) => problem.map_or(Ok(()), |problem| Err(problem.during_deploy())),
             Err(error) => {

@@ -10,6 +10,7 @@ use cdkd_aws::tasks::{UNLIMITED, concurrently, try_concurrently};
 use cdkd_aws::{Invocation, system};
 use cdkd_core::Result;
 use cdkd_core::assets::published::{AssetToPublish, PublishedAssets};
+use cdkd_core::timestamp::Timestamp;
 
 /// How often the documents are written while assets are published. After an invocation that dies, the next one publishes again
 /// what was not written.
@@ -24,7 +25,7 @@ pub(crate) struct PublishedIndex<'a> {
     read: RefCell<BTreeMap<String, Object>>,
     /// What is to be written.
     later: RefCell<BTreeMap<String, PublishedAssets>>,
-    written: Cell<i64>,
+    written: Cell<Timestamp>,
 }
 
 impl<'a> PublishedIndex<'a> {

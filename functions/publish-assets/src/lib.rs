@@ -262,8 +262,7 @@ impl<'a> Publishing<'a> {
     /// Waits until nobody deletes the assets that have to be published again. This takes little more than a minute, and is
     /// very rare.
     async fn wait_for_deletions(&self) {
-        let left = self.again.after.saturating_sub(settings::now());
-        let left = Duration::from_millis(u64::try_from(left).unwrap_or(0));
+        let left = self.again.after.since(settings::now());
         system::sleep(left.min(self.invocation.left(self.margin))).await;
     }
 

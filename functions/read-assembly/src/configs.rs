@@ -3,7 +3,7 @@
 use cdkd_aws::settings;
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
-use cdkd_core::input::expiry::Expiry;
+use cdkd_core::input::expiry::{Expiry, ExpiryRequest};
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::{GivenParameters, StackConfig};
 use cdkd_core::run::plan::StackReason;
@@ -83,7 +83,9 @@ impl Sources<'_> {
         }
         if let Some(member) = self.members.get(&key) {
             let now = settings::now();
-            let expiry = member.expires_at.map(|end| (Expiry::After((end - now).max(0)), now));
+            let expiry = member
+                .expires_at
+                .map(|end| ExpiryRequest { lifetime: Expiry::After(end.since(now)), requested_at: now });
             config.expiry = config.expiry.or(expiry);
             config.new_triggers = config.new_triggers.or_else(|| member.rollback_triggers.clone());
         }
@@ -123,7 +125,8 @@ impl Sources<'_> {
         if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
             config.new_triggers.clone_from(&input.rollback_triggers);
         }
-        config.expiry = input.expiry().map(|expiry| (expiry, settings::now()));
+        config.expiry =
+            input.expiry().map(|lifetime| ExpiryRequest { lifetime, requested_at: settings::now() });
         if !input.options.publish_only {
             config.parameters = GivenParameters {
                 run: input.parameters.of(stack.names()),

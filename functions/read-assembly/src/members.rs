@@ -11,6 +11,7 @@ use cdkd_core::revision::Revision;
 use cdkd_core::run::documents::deploy_summary::dependencies;
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::state::{AppMembership, Record};
+use cdkd_core::timestamp::Timestamp;
 use serde_json::{Map, Value};
 
 pub(crate) type Members = BTreeMap<RecordKey, Member>;
@@ -34,7 +35,7 @@ pub(crate) struct Member {
     pub restoration: Option<Restoration>,
     /// The alarms and the expiry of a stack that a rollback brings back.
     pub rollback_triggers: Option<RollbackTriggers>,
-    pub expires_at: Option<i64>,
+    pub expires_at: Option<Timestamp>,
 }
 
 impl Member {

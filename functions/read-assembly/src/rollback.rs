@@ -25,6 +25,7 @@ use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::rollback::{PREVIOUS, Returning, notice_of_lookups};
 use cdkd_core::run::steps::watch::RollbackReport;
 use cdkd_core::state::Record;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::leaving::{self, LeavingStack};
@@ -146,7 +147,7 @@ pub(crate) async fn read_stacks(
             && record.is_new()
         {
             member.rollback_triggers = left.rollback_triggers;
-            member.expires_at = left.expires_at;
+            member.expires_at = left.expires_at.map(Timestamp::from_millis);
         }
         members.insert(key, member);
     }

@@ -19,7 +19,7 @@ pub(crate) async fn with_last_run(invocation: &Invocation, error: Error) -> Erro
         error.message(),
         stack.stack,
         last.run,
-        format_time(last.at),
+        format_time(last.time()),
         claims.as_suffix()
     );
     error.with_message(message).detail("run", last.run).detail("startedBy", claims.started_by)

@@ -21,6 +21,7 @@ use cdkd_core::state::stack_id::placeholder_stack_id;
 use cdkd_core::state::tree::path_of;
 use cdkd_core::state::{Change, Record};
 use cdkd_core::template::Lookups;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::{masked, retained};
@@ -68,7 +69,7 @@ pub(crate) async fn stack(
     };
 
     // `begin` may have extended the expiry in the record. The plan has to compare with the one before.
-    let begun_at = begun.as_ref().map_or(0, |begun| begun.at);
+    let begun_at = begun.as_ref().map_or(Timestamp::EPOCH, |begun| begun.at);
     let earlier_expiry = begun.as_ref().and_then(|begun| begun.earlier_expiry);
     if let (Some(root), Some(expires_at)) = (&mut found.root, earlier_expiry) {
         root.set_expiry(expires_at);

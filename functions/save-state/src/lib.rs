@@ -39,6 +39,7 @@ use cdkd_aws::tasks::concurrently;
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::run::queue::line::Position;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -62,7 +63,7 @@ enum Payload {
     JoinLine {
         run: Run,
         stacks: Vec<StackRef>,
-        started: i64,
+        started: Timestamp,
     },
     Begin(begin::Payload),
     Move {

@@ -1,5 +1,6 @@
 //! What a handler is given.
 
+use cdkd_core::timestamp::Timestamp;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::store::state::StateBucket;
 pub struct Invocation {
     pub aws: Rc<Aws>,
     pub settings: Rc<Settings>,
-    /// The time at which Lambda ends this invocation, in milliseconds since 1970.
-    pub deadline: i64,
+    /// The time at which Lambda ends this invocation.
+    pub deadline: Timestamp,
     pub request_id: String,
     pub state: StateBucket,
     pub estate: EstateStore,
@@ -34,7 +35,7 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    pub fn new(aws: Rc<Aws>, settings: Rc<Settings>, deadline: i64, request_id: String) -> Self {
+    pub fn new(aws: Rc<Aws>, settings: Rc<Settings>, deadline: Timestamp, request_id: String) -> Self {
         let clients = || Rc::clone(&aws);
         let shared = || Rc::clone(&settings);
         let state = StateBucket { aws: clients(), settings: shared() };

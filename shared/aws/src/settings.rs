@@ -8,6 +8,7 @@ use cdkd_core::revision::history::KEPT_REVISIONS;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::queue::waves::STACKS_PER_WAVE;
 use cdkd_core::run::steps::rules::Rules;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 pub use crate::system::{now, random};
@@ -126,12 +127,12 @@ impl Settings {
 
 /// Returns the current time in ISO 8601, for example `2026-12-01T12:00:00Z`.
 pub fn timestamp() -> String {
-    at(now())
+    iso_8601(now())
 }
 
-/// Converts a time from milliseconds since 1970 to ISO 8601.
-pub fn at(millis: i64) -> String {
-    let moment = aws_smithy_types::DateTime::from_secs(millis / 1000);
+/// Formats a time in ISO 8601.
+pub fn iso_8601(time: Timestamp) -> String {
+    let moment = aws_smithy_types::DateTime::from_secs(time.as_secs());
     moment.fmt(aws_smithy_types::date_time::Format::DateTime).unwrap_or_default()
 }
 
@@ -147,7 +148,6 @@ pub fn jitter(span: Duration) -> Duration {
     span.mul_f64(0.5 + f64::from(byte) / 510.0)
 }
 
-pub(crate) fn time_left(deadline: i64, margin: Duration) -> Duration {
-    let left = deadline - now() - i64::try_from(margin.as_millis()).unwrap_or(0);
-    Duration::from_millis(u64::try_from(left).unwrap_or(0))
+pub(crate) fn time_left(deadline: Timestamp, margin: Duration) -> Duration {
+    deadline.since(now() + margin)
 }

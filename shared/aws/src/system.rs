@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use futures::FutureExt as _;
 use futures::future::{self, Either};
 
 /// What a function takes from the operating system.
 pub trait System {
-    /// Returns the time in milliseconds since 1970.
-    fn now(&self) -> i64;
+    fn now(&self) -> Timestamp;
     fn sleep(&self, span: Duration) -> Pending<'static, ()>;
     fn random(&self) -> [u8; 16];
 }
@@ -31,19 +31,24 @@ fn replacement() -> Option<Rc<dyn System>> {
     REPLACEMENT.with_borrow(Clone::clone)
 }
 
-/// Returns the current time in milliseconds since 1970.
+/// Returns the current time.
 #[expect(clippy::disallowed_methods, reason = "this is the clock")]
-pub fn now() -> i64 {
+pub fn now() -> Timestamp {
     if let Some(system) = replacement() {
         return system.now();
     }
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+    Timestamp::EPOCH + since_epoch
 }
 
-/// Returns the time that has passed since a moment in milliseconds since 1970.
-pub fn since(moment: i64) -> Duration {
-    Duration::from_millis(u64::try_from(now() - moment).unwrap_or(0))
+/// Converts a time that the SDK has read from a response.
+pub(crate) fn from_sdk(time: aws_smithy_types::DateTime) -> Option<Timestamp> {
+    time.to_millis().ok().map(Timestamp::from_millis)
+}
+
+/// Returns the time that has passed since a moment.
+pub fn since(moment: Timestamp) -> Duration {
+    now().since(moment)
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is the clock")]

@@ -6,6 +6,7 @@ use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::run::expiry::{destroy_of, obstacle, warning_marker};
 use cdkd_core::state::Record;
 use cdkd_core::text::one_line;
+use cdkd_core::timestamp::Timestamp;
 
 use crate::error::Result;
 use crate::{Client, Machine};
@@ -33,6 +34,7 @@ impl Client {
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn expired_stacks(&self, now: i64) -> Result<Vec<ExpiredStack>> {
+        let now = Timestamp::from_millis(now);
         let mut references = Vec::new();
         let mut expired = Vec::new();
         self.each_record(|_, key, body| {
@@ -41,7 +43,7 @@ impl Client {
             references.push((key.clone(), record.as_ref().map(RecordReferences::of).map_err(Clone::clone)));
 
             if let Ok(record) = record
-                && let Some(since) = record.expires_at().filter(|end| *end <= now)
+                && let Some(since) = record.expiry().filter(|end| *end <= now)
             {
                 expired.push((key, record, since));
             }
@@ -55,13 +57,13 @@ impl Client {
                 Some(reason) => reason,
                 None => self.progress_of_schedule(&key, since, now).await?,
             };
-            stacks.push(ExpiredStack { key, since, reason });
+            stacks.push(ExpiredStack { key, since: since.as_millis(), reason });
         }
         Ok(stacks)
     }
 
     /// Says how far the schedule has come with a stack that nothing needs.
-    async fn progress_of_schedule(&self, key: &RecordKey, end: i64, now: i64) -> Result<String> {
+    async fn progress_of_schedule(&self, key: &RecordKey, end: Timestamp, now: Timestamp) -> Result<String> {
         let (run, _) = destroy_of(&[key.clone()].into(), end, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {

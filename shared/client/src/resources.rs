@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::Code;
+use cdkd_core::arn::Arn;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::resource_types::console_link;
@@ -44,7 +45,7 @@ impl DeployedResource {
 
     /// Whether an ARN is one of the resource's service and region, and ends with its physical id. Some types have no ARN on record.
     fn is_end_of(&self, arn: &str) -> bool {
-        let [_, _, service, region, _, resource] = arn.splitn(6, ':').collect::<Vec<_>>()[..] else {
+        let Some(Arn { service, region, resource, .. }) = Arn::parse(arn) else {
             return false;
         };
         let own = self.state.resource_type().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_sfn::types::ExecutionStatus;
 use cdkd_core::Code;
+use cdkd_core::arn::execution_name;
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_http::Failure;
@@ -59,7 +60,7 @@ pub struct Execution {
 impl Execution {
     /// Returns the name of the run, which is the last part of the ARN.
     pub fn name(&self) -> &str {
-        self.arn.rsplit(':').next().unwrap_or_default()
+        execution_name(&self.arn)
     }
 
     pub fn is_at_work(&self) -> bool {
@@ -268,7 +269,7 @@ impl Client {
         if seen.elapsed() < timeout {
             return Ok(None);
         }
-        let name = execution.rsplit(':').next().unwrap_or_default();
+        let name = execution_name(execution);
         let goes_on = format!("the run may still be in progress, and `cdkdctl logs {name}` follows it again");
         let hint = error.hint.as_ref().map_or_else(|| goes_on.clone(), |hint| format!("{hint}; {goes_on}"));
         Err(error.hint(hint))

@@ -3,6 +3,7 @@
 
 use crate::revision::history::RunKind;
 use crate::state::{Record, ResourceState};
+use crate::timestamp::Timestamp;
 
 /// The earlier name of [`RunKind`].
 pub type Occasion = RunKind;
@@ -17,6 +18,16 @@ pub mod planning {
 }
 
 impl Record {
+    /// Returns [`Self::expiry`] in milliseconds since 1970.
+    pub fn expires_at(&self) -> Option<i64> {
+        self.expiry().map(Timestamp::as_millis)
+    }
+
+    /// Returns [`Self::written_at`] in milliseconds since 1970.
+    pub fn last_modified(&self) -> Option<i64> {
+        self.written_at().map(Timestamp::as_millis)
+    }
+
     #[deprecated = "use `resources`"]
     pub fn rows(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
         self.resources()

@@ -1,13 +1,14 @@
 //! The domain of cdkd: names, values, assemblies, templates, records, plans and the protocol between runs.
 //!
 //! There is no AWS SDK, no async runtime, no clock, no randomness, no environment and no printing; `clippy.toml` refuses such calls.
-//! Callers pass in the time as milliseconds since 1970, and random bytes and documents as values. The core gets its effects in three
+//! Callers pass in the time, random bytes and documents as values. The core gets its effects in three
 //! ways:
 //!
 //! - Most of it is plain functions of their arguments, which return decisions.
 //! - The [`protocol`] of locks and journals returns one effect at a time as a value, and its caller carries that out.
 //! - The [`lifecycle`] of resources, and the searches in the log of deploys, are `async` and call a trait that their caller implements.
 
+pub mod arn;
 pub mod assembly;
 pub mod assets;
 mod compatibility;
@@ -38,6 +39,7 @@ pub mod services;
 pub mod state;
 pub mod template;
 pub mod text;
+pub mod timestamp;
 pub mod value;
 
 pub use error::{Code, Error, Kind, Result, TemplateLocation};

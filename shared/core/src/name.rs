@@ -7,6 +7,7 @@ use std::str::FromStr;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::arn::Arn;
 use crate::error::{Code, Error};
 
 macro_rules! name {
@@ -113,9 +114,10 @@ name!(
 );
 
 fn is_role_arn(arn: &str) -> bool {
-    // A path may contain colons, so only the first five separate fields.
-    let fields: Vec<&str> = arn.splitn(6, ':').collect();
-    let ["arn", partition, "iam", "", account, resource] = fields.as_slice() else { return false };
+    let Some(Arn { partition, service: "iam", region: "", account, resource }) = Arn::parse(arn) else {
+        return false;
+    };
+
     // The code does not list the partitions, so that a new one needs no change here.
     let is_partition = partition
         .strip_prefix("aws")
@@ -132,15 +134,23 @@ fn is_role_arn(arn: &str) -> bool {
 impl RoleArn {
     /// Returns the name of the partition, such as `aws`.
     pub fn partition(&self) -> &str {
-        self.field(1)
+        self.fields().partition
     }
 
     pub fn account(&self) -> Account {
-        Account(self.field(4).to_owned())
+        Account(self.fields().account.to_owned())
     }
 
-    fn field(&self, index: usize) -> &str {
-        self.0.split(':').nth(index).unwrap_or_default()
+    #[expect(clippy::expect_used, reason = "only a text with all fields becomes a `RoleArn`")]
+    fn fields(&self) -> Arn<'_> {
+        Arn::parse(&self.0).expect("the ARN was checked when it was parsed")
+    }
+}
+
+impl Arn<'_> {
+    /// Returns the region, unless the field is empty or names none.
+    pub fn parsed_region(&self) -> Option<Region> {
+        self.region.parse().ok()
     }
 }
 

@@ -1,6 +1,8 @@
 //! Writes reports for people, in lines that fit a terminal.
 
+use crate::timestamp::Timestamp;
 use std::borrow::Cow;
+use std::time::Duration;
 
 /// The width of a terminal in columns.
 pub(crate) const WIDTH: usize = 80;
@@ -50,20 +52,23 @@ pub(crate) fn wrap(out: &mut String, indent: usize, text: &str) {
     out.extend([textwrap::fill(&one_line(text), options).trim_end(), "\n"]);
 }
 
-/// Formats milliseconds since 1970 for people, such as `2026-11-30 20:25:52 UTC`.
-pub fn format_time(millis: i64) -> String {
-    match time::OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)) {
+/// Formats a time for people, such as `2026-11-30 20:25:52 UTC`.
+pub fn format_time(time: Timestamp) -> String {
+    match time::OffsetDateTime::from_unix_timestamp(time.as_secs()) {
         Ok(at) => format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second()),
-        Err(_) => format!("{millis} ms after 1970"),
+        Err(_) => format!("{} ms after 1970", time.as_millis()),
     }
 }
 
-/// Reads a duration such as `3 days`, `1w`, `1h30m` or `86400s`, and returns it in milliseconds.
-pub fn parse_duration(text: &str) -> Option<i64> {
-    /// A date that is so far away can still be written.
-    const LONGEST: i64 = 200 * 366 * 86_400_000;
-    let millis = i64::try_from(humantime::parse_duration(text).ok()?.as_millis()).ok()?;
-    (millis <= LONGEST).then_some(millis)
+/// Reads a duration such as `3 days`, `1w`, `1h30m` or `86400s`. Parts of a millisecond are dropped, because documents cannot
+/// store them.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    /// A date that is 200 years away can still be written.
+    const LONGEST: Duration = Duration::from_hours(200 * 366 * 24);
+
+    let millis = humantime::parse_duration(text).ok()?.as_millis();
+    let duration = Duration::from_millis(u64::try_from(millis).ok()?);
+    (duration <= LONGEST).then_some(duration)
 }
 
 /// Returns a text with at most this many letters. If something is missing, it ends with `…`.

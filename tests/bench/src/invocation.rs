@@ -23,7 +23,7 @@ pub fn run<F: Future<Output = Result<Value, StartupError>>>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(async {
         let (aws, settings) = edge::connect().map_err(|error| told(&error))?;
-        let deadline = settings::now() + i64::try_from(LIMIT.as_millis())?;
+        let deadline = settings::now() + LIMIT;
         work(task, Invocation::new(aws, settings, deadline, "bench".to_owned())).await
     });
     println!("{}", done?);

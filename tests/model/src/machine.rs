@@ -9,6 +9,7 @@ use cdkd_core::protocol::fence::Entered;
 use cdkd_core::protocol::handshake::HandshakeResult;
 use cdkd_core::protocol::lock::Taken;
 use cdkd_core::protocol::step::{Effect, Machine, Next, Reply};
+use cdkd_core::timestamp::Timestamp;
 
 /// The output of any machine.
 #[derive(Clone, Debug)]
@@ -66,7 +67,7 @@ where
     M::Output: Into<Output>,
 {
     fn advance(&self, now: i64, replies: Vec<Reply>) -> Stepped {
-        match self.clone().step(now, replies) {
+        match self.clone().step(Timestamp::from_millis(now), replies) {
             Next::Go(machine, effects) => Stepped::Go(Arc::new(machine), effects),
             Next::End(end) => Stepped::End(end.map(Into::into)),
         }

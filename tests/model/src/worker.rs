@@ -9,6 +9,7 @@ use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::scan;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::LockOwner;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::world::{Print, World, key};
@@ -55,8 +56,8 @@ pub fn lease(stack: &str, execution: &str, deadline: i64) -> Lease {
         execution: execution.into(),
         nonce: holder(execution).nonce,
         invocation: format!("invocation of {execution}"),
-        deadline,
-        wait_until: deadline - 2000,
+        deadline: Timestamp::from_millis(deadline),
+        wait_until: Timestamp::from_millis(deadline - 2000),
         stack_id: "id".into(),
     }
 }
@@ -78,7 +79,7 @@ where
             scan: None,
             end: None,
         };
-        worker.take(machine.step(world.now, Vec::new()));
+        worker.take(machine.step(Timestamp::from_millis(world.now), Vec::new()));
         worker
     }
 
@@ -103,7 +104,7 @@ where
         {
             let responses = std::mem::take(&mut self.responses);
             self.asked.clear();
-            self.take(machine.step(world.now, responses));
+            self.take(machine.step(Timestamp::from_millis(world.now), responses));
         }
     }
 

@@ -213,7 +213,7 @@ impl World {
                 Reply::Done
             }
             Effect::Wait { until } => {
-                self.now = self.now.max(*until);
+                self.now = self.now.max(until.as_millis());
                 Reply::Done
             }
             Effect::Index(_) | Effect::ForgetLocks => Reply::Done,

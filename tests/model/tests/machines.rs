@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "what goes wrong in a test's own helpers fails the test")]
 
+use std::time::Duration;
+
 use cdkd_core::protocol::fence::{Append, Close, Enter, FenceOff, JournalRemainder, Lease, TakeOver};
 use cdkd_core::protocol::handshake::{ExportLoss, Handshake, StackIntent};
 use cdkd_core::protocol::journal::Entry;
@@ -14,6 +16,7 @@ use cdkd_core::references::imports::{Reads, Save, record_imports};
 use cdkd_core::references::removed::RemovedResources;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::state::{Import, Record};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Result};
 use cdkd_model::worker::{Edit, Worker, holder, in_every_order, lease};
 use cdkd_model::world::{Print, World, key};
@@ -42,7 +45,7 @@ fn put_record(world: &mut World, stack: &str, record: Record) {
 }
 
 fn put_lock(world: &mut World, stack: &str, execution: &str) {
-    let lock = Lock::new(&holder(execution), world.now);
+    let lock = Lock::new(&holder(execution), Timestamp::from_millis(world.now));
     world.put_lock(&key(stack), lock);
 }
 
@@ -130,7 +133,7 @@ fn l4_a_lock_is_renewed_while_its_run_lives() {
     assert_eq!(expires(&world), first);
     world.now += 6 * 60_000;
     run(&mut world, hold("one")).unwrap();
-    assert_eq!(expires(&world), first + 11 * 60_000);
+    assert_eq!(expires(&world), first + Duration::from_mins(11));
 }
 
 #[test]
@@ -153,7 +156,7 @@ fn l4_whoever_lost_the_lock_stores_nothing_that_the_next_does_not_see() {
     let fence = Entry::Fence {
         invocation: "of old".into(),
         execution: "old".into(),
-        deadline: NOW + 1000,
+        deadline: Timestamp::from_millis(NOW + 1000),
         stack_id: "id".into(),
     };
     start.journals.entry(key("P")).or_default().insert(0, Print::new(vec![fence]));
@@ -203,7 +206,7 @@ fn l11_a_fence_that_is_renewed_too_late_takes_away_no_entry_of_another_run() {
         Print::new(vec![Entry::Fence {
             invocation: invocation.into(),
             execution,
-            deadline: NOW + 3000,
+            deadline: Timestamp::from_millis(NOW + 3000),
             stack_id,
         }])
     };
@@ -230,7 +233,7 @@ fn l11_nothing_is_read_before_an_earlier_invocation_must_be_over() {
         let fence = Entry::Fence {
             invocation: "earlier".into(),
             execution: "one".into(),
-            deadline,
+            deadline: Timestamp::from_millis(deadline),
             stack_id: "id".into(),
         };
         world.journals.entry(key("P")).or_default().insert(0, Print::new(vec![fence]));
@@ -239,7 +242,7 @@ fn l11_nothing_is_read_before_an_earlier_invocation_must_be_over() {
     put_lock(&mut patient, "P", "one");
     earlier(&mut patient, NOW + 3000);
     let entered = run(&mut patient, Enter::new(lease("P", "one", NOW + 60_000))).unwrap();
-    assert_eq!((patient.now, entered.next, entered.until), (NOW + 4000, 3, NOW + 10_000));
+    assert_eq!((patient.now, entered.next, entered.until.as_millis()), (NOW + 4000, 3, NOW + 10_000));
     // The wait would be longer than this invocation lasts. It ends its fence, so that the next try does not
     // wait for it.
     let mut busy = world();
@@ -247,7 +250,10 @@ fn l11_nothing_is_read_before_an_earlier_invocation_must_be_over() {
     earlier(&mut busy, NOW + 300_000);
     let error = run(&mut busy, Enter::new(lease("P", "one", NOW + 60_000))).unwrap_err();
     assert_eq!(error.code(), Code::EarlierInvocationAlive);
-    assert_eq!(busy.journal(&key("P")).fences, [("earlier".to_owned(), NOW + 300_000)]);
+    assert_eq!(
+        busy.journal(&key("P")).fences,
+        [("earlier".to_owned(), Timestamp::from_millis(NOW + 300_000))]
+    );
 }
 
 #[test]
@@ -258,18 +264,21 @@ fn l16_nobody_waits_longer_than_a_fence_lasts() {
         |invocation: &str| Lease { invocation: invocation.into(), ..lease("P", "one", NOW + 300_000) };
     // The invocation has five minutes, but dies at once.
     let dead = run(&mut world, Enter::new(lease_of("dead"))).unwrap();
-    assert_eq!(dead.until, NOW + 6000);
+    assert_eq!(dead.until, Timestamp::from_millis(NOW + 6000));
     let next = run(&mut world, Enter::new(lease_of("next"))).unwrap();
     assert_eq!(world.now, NOW + 7000);
     // The time of the wait does not count, so the lease still lasts when the work begins.
-    assert_eq!(next.until, NOW + 13_000);
+    assert_eq!(next.until, Timestamp::from_millis(NOW + 13_000));
     // Whoever works on renews the fence in time, and is waited for.
     let table = [(NOW + 300_000, NOW + 13_000, NOW + 9000), (NOW + 13_000, NOW + 13_000, i64::MAX)];
     for (deadline, until, due) in table {
-        assert_eq!(lease("P", "one", deadline).renewal_due(until), due);
+        assert_eq!(
+            lease("P", "one", deadline).renewal_due(Timestamp::from_millis(until)),
+            Timestamp::from_millis(due)
+        );
     }
-    let (renewal, until) = lease_of("next").renew(NOW + 9000);
-    assert_eq!(until, NOW + 15_000);
+    let (renewal, until) = lease_of("next").renew(Timestamp::from_millis(NOW + 9000));
+    assert_eq!(until, Timestamp::from_millis(NOW + 15_000));
     run(&mut world, Append::new(&lease_of("next"), next.next, vec![renewal])).unwrap();
     run(&mut world, Enter::new(lease_of("last"))).unwrap();
     assert_eq!(world.now, NOW + 16_000);
@@ -308,7 +317,7 @@ fn a_lock_that_is_renewed_while_its_stack_is_closed_is_removed() {
 
 #[test]
 fn a_broken_lock_is_fenced_off_first() {
-    let unlock = || ForceUnlock::new(key("P"), "breaker".into(), NOW + 60_000);
+    let unlock = || ForceUnlock::new(key("P"), "breaker".into(), Timestamp::from_millis(NOW + 60_000));
     let mut world = world();
     assert_eq!(run(&mut world, unlock()).unwrap(), None);
     put_lock(&mut world, "P", "one");
@@ -325,7 +334,7 @@ fn a_broken_lock_is_fenced_off_first() {
         assert_eq!(stored, if writer.end.as_ref().unwrap().is_ok() { 2 } else { 1 });
     });
     // Other tools write no journal, so none is created.
-    run(&mut world, FenceOff::new(key("Q"), "b".into(), NOW, false)).unwrap();
+    run(&mut world, FenceOff::new(key("Q"), "b".into(), Timestamp::from_millis(NOW), false)).unwrap();
 }
 
 fn imports(record: &mut Record) {
@@ -440,7 +449,7 @@ fn e25_a_producer_made_anew_between_the_two_looks_is_seen() {
     put_record(&mut world, "P", producer("P", &["X"]));
     let mut consuming = Worker::new("C", &world, consumer(&world), imports);
     let mut same = producer("P", &["X"]);
-    same.touch(NOW);
+    same.touch(Timestamp::from_millis(NOW));
     put_record(&mut world, "P", same);
     while consuming.end.is_none() {
         consuming.act(&mut world);

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cdkd_aws::system::{self, System};
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::timestamp::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
@@ -70,8 +71,8 @@ impl Drop for Sleep {
 struct Virtual;
 
 impl System for Virtual {
-    fn now(&self) -> i64 {
-        now()
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(now())
     }
 
     fn sleep(&self, span: Duration) -> Pending<'static, ()> {

@@ -4,6 +4,7 @@ use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderKind, ProviderResult, Sent};
 use cdkd_core::services::Operation;
+use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 
 use crate::context::{Context, READS, rate};
@@ -65,7 +66,7 @@ impl Provider for CloudControlProvider<'_> {
     fn find_delete<'a>(
         &'a self,
         address: Address<'a>,
-        since: i64,
+        since: Timestamp,
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let Context { cloud, secrets, .. } = self.0;

@@ -7,6 +7,7 @@ use cdkd_core::provider::{
 };
 use cdkd_core::services::{Checkpoint, Operation, Task, deletes, dynamodb_indexes};
 use cdkd_core::state::tree::parts;
+use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 
 use crate::context::{Context, rate, schedule};
@@ -88,7 +89,7 @@ impl Provider for ServiceProvider<'_> {
     fn find_delete<'a>(
         &'a self,
         address: Address<'a>,
-        _since: i64,
+        _since: Timestamp,
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;

@@ -21,6 +21,7 @@ use cdkd_core::schema::{self, TypeSchema};
 use cdkd_core::services::{self, Operation};
 use cdkd_core::state::{Change, ResourceState};
 use cdkd_core::template::cloudformation_only::TRANSFORM;
+use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
@@ -76,7 +77,7 @@ impl Provider for StackProvider<'_> {
     fn find_delete<'a>(
         &'a self,
         address: Address<'a>,
-        _since: i64,
+        _since: Timestamp,
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let secrets = &self.context.secrets;

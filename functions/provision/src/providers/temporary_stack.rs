@@ -1,5 +1,7 @@
 //! Lets CloudFormation make the updates that Cloud Control cannot make.
 
+use std::time::Duration;
+
 use cdkd_aws::providers::temporary_stacks::StackUpdate;
 use cdkd_aws::settings;
 use cdkd_core::lifecycle::Pending;
@@ -11,8 +13,8 @@ use serde_json::Value;
 
 use crate::context::Context;
 
-/// The time between two polls, in milliseconds. An account may ask for stacks only some times a second.
-const NEXT_POLL: i64 = 1000;
+/// The time between two polls. An account may ask for stacks only some times a second.
+const NEXT_POLL: Duration = Duration::from_secs(1);
 
 pub(crate) struct TemporaryStackProvider<'s>(pub &'s Context<'s>);
 

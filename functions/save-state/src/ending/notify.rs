@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
+use cdkd_core::arn::Arn;
 use cdkd_core::run::Run;
 use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Code, Error, Result};
@@ -29,7 +30,8 @@ pub(crate) struct Notified {
 pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<Notified> {
     let execution = &payload.execution;
     // A wave is an execution of its own, and only a part of its run.
-    if execution.split(':').nth(6).is_some_and(|machine| machine.contains('/')) {
+    let machine = Arn::parse(execution).and_then(|arn| arn.resource_name());
+    if machine.is_some_and(|machine| machine.contains('/')) {
         return Ok(Notified { notified: 0 });
     }
     let run = if is_ours(execution, invocation.settings.account.as_str()) {

@@ -31,6 +31,7 @@ use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::stack_id::new_stack_id;
 use cdkd_core::state::tree::{NESTED, path_of};
 use cdkd_core::state::{Change, Record};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -44,7 +45,7 @@ pub(crate) enum Payload {
     Deploy {
         run: Run,
         stacks: Vec<StackRef>,
-        started: i64,
+        started: Timestamp,
         /// Whether other runs have had their turn since this one has selected its stacks.
         #[serde(default, rename = "hasWaited")]
         has_waited: bool,
@@ -53,7 +54,7 @@ pub(crate) enum Payload {
         execution: String,
         name: String,
         input: Value,
-        started: i64,
+        started: Timestamp,
     },
 }
 
@@ -290,7 +291,7 @@ async fn load(
     run: &Run,
     key: &RecordKey,
     taken: &Taken,
-    at: i64,
+    at: Timestamp,
     config: Option<&StackConfig>,
 ) -> Result<LockedStack> {
     let new_id = match config.and_then(|config| config.adopted.as_ref()) {
@@ -303,13 +304,13 @@ async fn load(
             let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
             let earlier_expiry = match new_expiry {
                 // An earlier try of this step has extended it.
-                Some(_) if new_expiry == records.record.expires_at() => invocation
+                Some(_) if new_expiry == records.record.expiry() => invocation
                     .runs
                     .documents(run)
                     .own_of::<Begun>(key)
                     .await?
                     .and_then(|begun| begun.earlier_expiry),
-                Some(_) => records.record.expires_at(),
+                Some(_) => records.record.expiry(),
                 None => None,
             };
 

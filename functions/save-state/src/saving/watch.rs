@@ -1,5 +1,7 @@
 //! `watch` looks at the alarms of a deploy once. The state machine waits between the looks.
 
+use std::time::Duration;
+
 use cdkd_aws::clients::alarms;
 use cdkd_aws::edge::CaughtError;
 use cdkd_aws::{Invocation, settings};
@@ -7,7 +9,8 @@ use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::steps::finish::StackSummary;
 use cdkd_core::run::steps::prepare::Prepared;
-use cdkd_core::run::steps::watch::{RollbackReport, error_of_run, pause};
+use cdkd_core::run::steps::watch::{RollbackReport, error_of_run, seconds_until_poll};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -15,16 +18,16 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Payload {
     run: Run,
     /// When the monitoring time ends, as the first look has said.
-    until: Option<i64>,
+    until: Option<Timestamp>,
     /// The first error of a stack. An alarm may have interrupted its apply.
     error: Option<CaughtError>,
 }
 
 #[derive(Serialize)]
 pub(crate) struct Watched {
-    until: i64,
+    until: Timestamp,
     /// The seconds until the next look, or 0 if there is none.
-    wait: i64,
+    wait: u64,
     /// The error of the run, or null if all alarms are quiet.
     error: Option<CaughtError>,
     /// Whether the stacks have to be rolled back now.
@@ -40,14 +43,14 @@ pub(crate) async fn watch(
     let (config, prepared) = futures::try_join!(documents.read::<RunConfig>(), documents.read::<Prepared>())?;
     let task = config.deploy()?;
     let triggers = prepared.triggers.as_ref().or(task.guards.triggers.as_ref()).cloned().unwrap_or_default();
-    let until = until.unwrap_or(now + i64::from(triggers.monitoring_time_minutes) * 60_000);
+    let until = until.unwrap_or(now + Duration::from_mins(triggers.monitoring_time_minutes.into()));
     let mut alarm = error.map(|error| error.explain()).filter(|error| error.code() == Code::AlarmTriggered);
     if alarm.is_none() {
         let problem = alarms::first_problem(invocation, &triggers, prepared.watched_since).await?;
         alarm = problem.map(|problem| problem.during_deploy());
     }
     let Some(alarm) = alarm else {
-        return Ok(Watched { until, wait: pause(now, until), error: None, undo: false });
+        return Ok(Watched { until, wait: seconds_until_poll(now, until), error: None, undo: false });
     };
     let error = CaughtError::from(&error_of_run(&alarm, &run, &task.options));
     Ok(Watched { until, wait: 0, error: Some(error), undo: task.options.rollback })

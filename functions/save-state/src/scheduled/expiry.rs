@@ -11,6 +11,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::run::expiry::{destroy_of, ending, is_over, unused, warning_marker};
 use cdkd_core::run::reports::notice::Notice;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result};
 use serde_json::json;
 
@@ -33,12 +34,12 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
 }
 
 /// Warns of the end of a stack, unless an earlier pass has done so. In that case, returns the end if the stack may go.
-async fn warn(invocation: &Invocation, key: &RecordKey, now: i64) -> Result<Option<i64>> {
+async fn warn(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Result<Option<Timestamp>> {
     let store = &invocation.aws.store;
     let installation = &invocation.settings;
     let tree = invocation.state.records().tree(key, &[]).await?;
     let deploy = tree.merged().and_then(|record| record.deploy()).unwrap_or_default();
-    let Some(end) = deploy.expires_at else { return Ok(None) };
+    let Some(end) = deploy.expiry() else { return Ok(None) };
     let warned = warning_marker(key, &installation.prefix, end);
     if store.is_listed(&installation.state_bucket, &warned).await? {
         return Ok(is_over(&deploy, now).then_some(end));
@@ -47,7 +48,7 @@ async fn warn(invocation: &Invocation, key: &RecordKey, now: i64) -> Result<Opti
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
     let own_topics = revision.into_iter().flat_map(|revision| revision.notification_arns);
     let topics: BTreeSet<String> = own_topics.chain(installation.notice_topic.clone()).collect();
-    let notice = Notice::of_expiry(key, &settings::at(end));
+    let notice = Notice::of_expiry(key, &settings::iso_8601(end));
     let mut errors = Vec::new();
     for topic in &topics {
         errors.extend(publish(invocation, topic, &notice).await.err());
@@ -62,8 +63,8 @@ async fn warn(invocation: &Invocation, key: &RecordKey, now: i64) -> Result<Opti
 async fn start_destroy(
     invocation: &Invocation,
     group: &BTreeSet<RecordKey>,
-    ends: &BTreeMap<RecordKey, i64>,
-    now: i64,
+    ends: &BTreeMap<RecordKey, Timestamp>,
+    now: Timestamp,
 ) -> Result<()> {
     let end = group.iter().filter_map(|key| ends.get(key)).max().copied().unwrap_or(now);
     let (name, input) = destroy_of(group, end, now);

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cdkd_aws::providers::macros;
 use cdkd_aws::{Invocation, system};
+use cdkd_core::arn::Arn;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
@@ -180,9 +181,7 @@ async fn has_result(invocation: &Invocation, run: &Run) -> Result<bool> {
 
 /// Whether an ARN is that of an execution of cdkd in this account, in any region.
 pub(crate) fn is_ours(execution: &str, account: &str) -> bool {
-    execution.starts_with("arn:")
-        && execution.split(':').nth(4) == Some(account)
-        && Run::of_execution(execution).is_some()
+    Arn::parse(execution).is_some_and(|arn| arn.account == account) && Run::of_execution(execution).is_some()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use cdkd_core::garbage::marks::{self, Marks, PublishAgain};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::run::Run;
 use cdkd_core::state::lock::Lock;
+use cdkd_core::timestamp::Timestamp;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Semaphore;
 
@@ -32,7 +33,7 @@ pub struct GarbageStore {
     pub(crate) aws: Rc<Aws>,
     pub(crate) settings: Rc<Settings>,
     pub(crate) state: StateBucket,
-    pub(crate) deadline: i64,
+    pub(crate) deadline: Timestamp,
 }
 
 impl GarbageStore {

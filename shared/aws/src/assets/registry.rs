@@ -13,6 +13,7 @@ use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::assets::marker::MADE_BY;
 use cdkd_core::garbage::images::{INDEX_TYPES, Image, parts};
 use cdkd_core::name::Region;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use serde_json::json;
 
@@ -30,6 +31,8 @@ pub struct Repository<'a> {
     name: &'a str,
     account: &'a str,
     arn: String,
+    partition: &'static str,
+    region: Region,
 }
 
 impl<'a> Repository<'a> {
@@ -38,7 +41,7 @@ impl<'a> Repository<'a> {
         let account = storage.settings.account.as_str();
         let partition = region.partition().name;
         let arn = format!("arn:{partition}:ecr:{region}:{account}:repository/{name}");
-        Self { ecr: Client::from_conf(config.build()), name, account, arn }
+        Self { ecr: Client::from_conf(config.build()), name, account, arn, partition, region: region.clone() }
     }
 
     fn failed(&self, failure: Failure, doing: &str) -> Error {
@@ -126,9 +129,7 @@ impl<'a> Repository<'a> {
         if self.optional(known, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
             return Ok(());
         }
-        let mut parts = self.arn.split(':').skip(1);
-        let partition = parts.next().unwrap_or_default();
-        let region = parts.nth(1).unwrap_or_default();
+        let Self { partition, region, .. } = self;
         let statement = |service: &str, resources: &str| {
             let source = format!("arn:{partition}:{service}:{region}:{}:{resources}", self.account);
             json!({
@@ -178,7 +179,9 @@ impl<'a> Repository<'a> {
                     digest,
                     tags: image.image_tags.unwrap_or_default(),
                     bytes: image.image_size_in_bytes.and_then(|size| u64::try_from(size).ok()).unwrap_or(0),
-                    pushed: image.image_pushed_at.map_or(i64::MAX, |time| time.secs() * 1000),
+                    pushed: image
+                        .image_pushed_at
+                        .map_or(Timestamp::MAX, |time| Timestamp::from_secs(time.secs())),
                     parts: Vec::new(),
                     subject: image.subject_manifest_digest,
                 });

@@ -6,6 +6,7 @@ use cdkd_core::Result;
 use cdkd_core::input::triggers::{RollbackTriggers, alarm_of};
 use cdkd_core::name::Region;
 use cdkd_core::run::steps::watch::AlarmProblem;
+use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::tasks::try_concurrently;
@@ -18,13 +19,13 @@ const AT_ONCE: usize = 3;
 pub async fn first_problem(
     invocation: &Invocation,
     triggers: &RollbackTriggers,
-    since: Option<i64>,
+    since: Option<Timestamp>,
 ) -> Result<Option<AlarmProblem>> {
     let looks = triggers.alarm_arns.iter().map(|arn| look(invocation, arn, since));
     Ok(try_concurrently(AT_ONCE, looks).await?.into_iter().flatten().next())
 }
 
-async fn look(invocation: &Invocation, arn: &str, since: Option<i64>) -> Result<Option<AlarmProblem>> {
+async fn look(invocation: &Invocation, arn: &str, since: Option<Timestamp>) -> Result<Option<AlarmProblem>> {
     let missing = Some(AlarmProblem::Missing(arn.to_owned()));
     let Some((region, name)) = alarm_of(arn) else { return Ok(missing) };
     let types = ["MetricAlarm", "CompositeAlarm"];
@@ -39,7 +40,7 @@ async fn look(invocation: &Invocation, arn: &str, since: Option<i64>) -> Result<
         return Ok(Some(AlarmProblem::Alarm(name.to_owned())));
     }
     let Some(since) = since else { return Ok(None) };
-    let mut input = json!({ "AlarmName": name, "AlarmTypes": types, "HistoryItemType": "StateUpdate", "StartDate": since / 1000 });
+    let mut input = json!({ "AlarmName": name, "AlarmTypes": types, "HistoryItemType": "StateUpdate", "StartDate": since.as_secs() });
     loop {
         let page = call(invocation, &region, "DescribeAlarmHistory", &input).await?;
         let items = page["AlarmHistoryItems"].as_array().into_iter().flatten();

@@ -1,11 +1,12 @@
 //! Asks Step Functions whether an execution is still running, starts one, and lets one of its tasks go on.
 
 use aws_config::SdkConfig;
-use cdkd_core::Result;
+use cdkd_core::arn::Arn;
 use cdkd_core::assembly::input::Claims;
 use cdkd_core::name::Region;
 use cdkd_core::run::reports::notice::EndedExecution;
 use cdkd_core::state::lock::Liveness;
+use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
 use crate::clients;
@@ -48,7 +49,10 @@ impl Executions {
 
     /// Starts the execution that will have this ARN. It does no harm if that has been started before.
     pub async fn start(&self, region: &Region, arn: &str, input: &Value) -> Result<()> {
-        let (machine, name) = arn.rsplit_once(':').unwrap_or_default();
+        let Some((machine, name)) = arn.rsplit_once(':') else {
+            return Err(Error::new(Code::InternalError, format!("`{arn}` is not the ARN of an execution")));
+        };
+
         let machine = machine.replace(":execution:", ":stateMachine:");
         let request = json!({ "stateMachineArn": machine, "name": name, "input": input.to_string() });
         let config = clients::retrying(&self.config, region);
@@ -92,7 +96,7 @@ impl Executions {
 
 /// Returns the region of an ARN that begins with `arn:{partition}:states:{region}:`.
 pub(crate) fn region_of(arn: &str) -> Option<&str> {
-    arn.split(':').nth(3).filter(|region| !region.is_empty())
+    Arn::parse(arn).map(|arn| arn.region).filter(|region| !region.is_empty())
 }
 
 fn is_end(status: &str) -> bool {

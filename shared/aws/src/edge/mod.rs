@@ -20,6 +20,7 @@ use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_types::retry::ReconnectMode;
 use cdkd_core::run::steps::finish;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use futures::future::LocalBoxFuture;
 use lambda_runtime::{Diagnostic, LambdaEvent, service_fn};
@@ -112,7 +113,7 @@ fn serve(
             panics::set_invocation(&context.request_id);
             let work = async {
                 let (aws, settings) = clients.get_or_try_init(async || connect()).await?;
-                let deadline = i64::try_from(context.deadline).unwrap_or(i64::MAX);
+                let deadline = Timestamp::EPOCH + Duration::from_millis(context.deadline);
                 let invocation =
                     Invocation::new(Rc::clone(aws), Rc::clone(settings), deadline, context.request_id);
                 handler(event.payload, invocation).await

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cdkd_core::schedule::CallRate;
+use cdkd_core::timestamp::Timestamp;
 use tokio::sync::Mutex;
 
 use crate::{settings, system};
@@ -44,15 +45,15 @@ impl CallRates {
             let _first = line.first.lock().await;
             loop {
                 let wait = line.rate.borrow_mut().take_turn(settings::now());
-                let Some(millis) = wait else { break };
-                system::sleep(Duration::from_millis(millis)).await;
+                let Some(wait) = wait else { break };
+                system::sleep(wait).await;
             }
         };
         let _is_late = system::timeout(left, turn).await;
     }
 
     /// Notes whether a service has throttled a call that was made at the time `sent`.
-    pub fn note(&self, service: &str, sent: i64, throttled: bool) {
+    pub fn note(&self, service: &str, sent: Timestamp, throttled: bool) {
         self.line(service).rate.borrow_mut().answered(sent, settings::now(), throttled);
     }
 }

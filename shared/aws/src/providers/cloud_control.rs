@@ -14,12 +14,14 @@ use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
 use cdkd_core::provider::{Progress, ProviderResult, Refused, Status};
 use cdkd_core::schema::secret_identifier::concealed;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error};
 use serde_json::Value;
 
 use crate::clients::failure::Failure;
 use crate::providers::secret_identifiers::{concealed_in, refused_for};
 use crate::secrets::plaintext::Plaintext;
+use crate::system::from_sdk;
 
 /// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
 pub struct CloudControl {
@@ -110,12 +112,12 @@ impl CloudControl {
     }
 
     /// Returns the newest request to delete a resource, if Cloud Control has accepted any since the time
-    /// `since`, in milliseconds since 1970. Cloud Control keeps requests for seven days.
+    /// `since`. Cloud Control keeps requests for seven days.
     pub async fn delete_since(
         &self,
         type_name: &str,
         identifier: &str,
-        since: i64,
+        since: Timestamp,
     ) -> ProviderResult<Option<Progress>> {
         let mut pages = self
             .retrying
@@ -126,11 +128,11 @@ impl CloudControl {
             .max_results(100)
             .into_paginator()
             .send();
-        let mut newest: Option<(i64, ProgressEvent)> = None;
+        let mut newest: Option<(Timestamp, ProgressEvent)> = None;
         while let Some(page) = pages.next().await {
             let page = page.map_err(|error| refused(&Failure::of(&error), "list the requests to delete"))?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
-                let at = event.event_time.and_then(|time| time.to_millis().ok()).unwrap_or(i64::MAX);
+                let at = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
                 let is_same = |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
                 let fits = event.type_name.as_deref() == Some(type_name)
                     && event.identifier.as_deref().is_some_and(is_same)
@@ -197,7 +199,7 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
         // A model that cannot be parsed is left out. The resource is then read separately, which reports the
         // error.
         model: event.resource_model.and_then(|text| model(&text).ok()),
-        retry_after: event.retry_after.and_then(|time| time.to_millis().ok()),
+        retry_after: event.retry_after.and_then(from_sdk),
     }
 }
 

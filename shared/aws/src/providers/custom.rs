@@ -13,10 +13,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aws_sdk_s3::presigning::PresigningConfig;
+use cdkd_core::arn::Arn;
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::Region;
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Refused, Status, custom};
 use cdkd_core::services::Operation;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::{MASK, Node};
 use cdkd_core::{Code, Error, Result};
 use cdkd_http as http;
@@ -42,8 +44,8 @@ const RESPONSES: &str = "answers/";
 const LIMIT: usize = 4096;
 /// The maximum length of a physical id in characters.
 const LONGEST_ID: usize = 1024;
-/// How long `NoEcho` data is kept at most, in milliseconds. No execution needs it longer.
-const EXPIRES: i64 = 24 * 60 * 60 * 1000;
+/// How long `NoEcho` data is kept at most. No execution needs it longer.
+const EXPIRES: Duration = Duration::from_hours(24);
 /// How many parameters one request deletes.
 const AT_ONCE: usize = 10;
 
@@ -52,8 +54,8 @@ const AT_ONCE: usize = 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Ticket {
     operation: Operation,
-    /// The time until which the handler has to answer, in milliseconds since 1970.
-    deadline: i64,
+    /// The time until which the handler has to answer.
+    deadline: Timestamp,
     /// The key of the response in the runs bucket, or `{region}/{key}` in the bucket of another region.
     key: String,
 }
@@ -62,13 +64,14 @@ const TICKET: &str = "answer:";
 
 impl Ticket {
     fn to_text(&self) -> String {
-        format!("{TICKET}{}:{}:{}", self.operation.name(), self.deadline, self.key)
+        format!("{TICKET}{}:{}:{}", self.operation.name(), self.deadline.as_millis(), self.key)
     }
 
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix(TICKET)?.splitn(3, ':');
         let operation = Operation::parse(parts.next()?)?;
-        Some(Self { operation, deadline: parts.next()?.parse().ok()?, key: parts.next()?.to_owned() })
+        let deadline = Timestamp::from_millis(parts.next()?.parse().ok()?);
+        Some(Self { operation, deadline, key: parts.next()?.to_owned() })
     }
 
     /// Returns the client token of the call.
@@ -187,7 +190,7 @@ impl<'i> Handlers<'i> {
             Ok(handler) => handler,
             Err(error) => return Ok(Err(not_asked(error))),
         };
-        let deadline = intent.at + i64::try_from(seconds * 1000).unwrap_or(i64::MAX);
+        let deadline = intent.at + Duration::from_secs(seconds);
         let ticket = Ticket { operation: intent.operation, deadline, key };
         // The handler may have been asked before and may have answered since. Then it is not invoked a second
         // time.
@@ -300,14 +303,13 @@ impl<'i> Handlers<'i> {
 
     /// Sends an event to a handler, and does not wait for the response.
     async fn invoke(&self, handler: &str, event: &Plaintext) -> Result<(), Failure> {
-        let parts: Vec<&str> = handler.split(':').collect();
-        let region: Region = parts
-            .get(3)
-            .unwrap_or(&"")
-            .parse()
-            .map_err(|_| Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")))?;
+        let arn = Arn::parse(handler);
+        let Some(region) = arn.and_then(|arn| arn.parsed_region()) else {
+            return Err(Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")));
+        };
+
         let config = clients::once(&self.0.aws.config, &region);
-        if parts.get(2) == Some(&"sns") {
+        if arn.is_some_and(|arn| arn.service == "sns") {
             let form = form_urlencoded::Serializer::new(String::new())
                 .append_pair("Action", "Publish")
                 .append_pair("Version", "2010-03-31")
@@ -337,7 +339,7 @@ impl<'i> Handlers<'i> {
         let policies = json!([{
             "Type": "Expiration",
             "Version": "1.0",
-            "Attributes": { "Timestamp": settings::at(settings::now() + EXPIRES) },
+            "Attributes": { "Timestamp": settings::iso_8601(settings::now() + EXPIRES) },
         }]);
         let mut input = json!({
             "Name": kept_name(run, client_token),
@@ -451,7 +453,7 @@ mod tests {
     fn a_ticket_is_read_back() {
         let ticket = Ticket {
             operation: Operation::Update,
-            deadline: 1_796_070_352_000,
+            deadline: Timestamp::from_millis(1_796_070_352_000),
             key: response_key(&run("a:b"), "t"),
         };
         assert_eq!(ticket.key, "answers/a:b/t");

@@ -1,9 +1,12 @@
 //! Lets services delete resources, where Cloud Control cannot. See [`cdkd_core::services::deletes`].
 
+use std::time::Duration;
+
 use cdkd_core::name::Region;
 use cdkd_core::provider::{Progress, ProviderResult, Status};
 use cdkd_core::services::deletes::{State, begin, end, is_missing, poll_request, state};
 use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
+use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 
 use crate::clients::failure::Failure;
@@ -14,10 +17,10 @@ use crate::settings;
 /// What takes the place of a request token of Cloud Control: `delete|{time}|{type}|{snapshot}|{identifier}`.
 const TOKEN: &str = "delete|";
 
-/// How long to wait before the next poll of a resource, in milliseconds. A database takes minutes.
-const NEXT_POLL: i64 = 2000;
-/// After which time a resource that is not being deleted will not be any more, in milliseconds.
-const DELETE_START_TIMEOUT: i64 = 300_000;
+/// How long to wait before the next poll of a resource. A database takes minutes.
+const NEXT_POLL: Duration = Duration::from_secs(2);
+/// After which time a resource that is not being deleted will not be any more.
+const DELETE_START_TIMEOUT: Duration = Duration::from_mins(5);
 
 impl ServiceApis {
     /// Begins to delete a resource. `snapshot` is the name of a last snapshot that is taken before, and `options` are further
@@ -74,7 +77,7 @@ impl ServiceApis {
         let type_name = part();
         let snapshot = part();
         let identifier = part();
-        let since = since.parse::<i64>().unwrap_or_default();
+        let since = Timestamp::from_millis(since.parse().unwrap_or_default());
         let doing = format!("delete a resource of type {type_name}");
         let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
         let found = match poll_request(type_name, identifier, snapshot) {
@@ -89,7 +92,7 @@ impl ServiceApis {
                 },
                 None => Status::Success,
             },
-            State::Other(state) if settings::now() - since > DELETE_START_TIMEOUT => {
+            State::Other(state) if settings::now().since(since) > DELETE_START_TIMEOUT => {
                 failed(format!("it was not deleted; its status is `{state}`"))
             }
             State::UnderWay | State::Other(_) => Status::InProgress,
@@ -116,7 +119,7 @@ impl ServiceApis {
 fn under_way(type_name: &str, snapshot: &str, identifier: &str) -> Progress {
     let now = settings::now();
     Progress {
-        request_token: format!("{TOKEN}{now}|{type_name}|{snapshot}|{identifier}"),
+        request_token: format!("{TOKEN}{}|{type_name}|{snapshot}|{identifier}", now.as_millis()),
         status: Status::InProgress,
         identifier: Some(identifier.to_owned()),
         model: None,

@@ -27,9 +27,9 @@ use crate::providers::cloud_control::{CloudControl, refused};
 use crate::references::cloudformation::{CAPABILITIES, CloudFormation, TemplateSource};
 use crate::{Invocation, settings, system};
 
-/// How long to wait before the next poll of a stack, in milliseconds. An account may ask for stacks only some
+/// How long to wait before the next poll of a stack. An account may ask for stacks only some
 /// times a second.
-pub(super) const NEXT_POLL: i64 = 1000;
+pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
 
 /// What takes the place of a request token of Cloud Control: `stack|{operation}|{type}|{ARN of the stack}`.
 const TOKEN: &str = "stack|";

@@ -4,12 +4,14 @@
 //! the credentials. Source: AWS Security Token Service API Reference, `AssumeRole`.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use aws_config::SdkConfig;
 use aws_sdk_sts::config::{Credentials, SharedCredentialsProvider};
 use cdkd_core::name::RoleArn;
 use cdkd_core::state::Record;
 use cdkd_core::template::OutputRead;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::clients::failure::Failure;
@@ -20,11 +22,11 @@ use crate::{Aws, Invocation};
 /// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
 const SECONDS: i32 = 900;
 
-/// The credentials of a role, and the time until which they are used, in milliseconds since 1970.
+/// The credentials of a role, and the time until which they are used.
 #[derive(Clone)]
 pub(crate) struct Assumed {
     credentials: Credentials,
-    until: i64,
+    until: Timestamp,
 }
 
 impl Invocation {
@@ -115,7 +117,10 @@ impl Invocation {
             )
         })?;
         // The last minute is kept for the reads.
-        Ok(Assumed { credentials, until: asked_at + i64::from(SECONDS - 60) * 1000 })
+        Ok(Assumed {
+            credentials,
+            until: asked_at + Duration::from_secs((SECONDS - 60).unsigned_abs().into()),
+        })
     }
 }
 

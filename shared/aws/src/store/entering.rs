@@ -8,6 +8,7 @@ use cdkd_core::protocol::fence::{Enter, Entered, Lease, TakeOver};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::run::steps::begin::note_first_deploy;
+use cdkd_core::timestamp::Timestamp;
 use tokio::sync::Mutex;
 
 use crate::Invocation;
@@ -38,9 +39,9 @@ struct Effects<'a> {
     lease: &'a Lease,
     hint: Cell<Option<u64>>,
     /// When the fence ends, once there is one. It is renewed only after the stack is entered.
-    until: Cell<i64>,
+    until: Cell<Timestamp>,
     /// Takes the end of the fence, and returns the time at which a read or write of the records is given up.
-    limit: fn(&Lease, i64) -> i64,
+    limit: fn(&Lease, Timestamp) -> Timestamp,
     /// The records, once they have been read, and the id of the stack.
     records: Mutex<Option<(StackRecordStore, String)>>,
 }
@@ -50,7 +51,7 @@ impl<'a> Effects<'a> {
         invocation: &'a Invocation,
         lease: &'a Lease,
         hint: Option<u64>,
-        limit: fn(&Lease, i64) -> i64,
+        limit: fn(&Lease, Timestamp) -> Timestamp,
     ) -> Self {
         Self {
             invocation,

@@ -7,6 +7,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::fence::{Append, Lease};
 use cdkd_core::protocol::journal::{self, Entry, Journal};
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Error, Result};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -77,8 +78,8 @@ pub struct Writer {
     invocation: Invocation,
     lease: Lease,
     next: Cell<u64>,
-    /// When the fence ends unless it is renewed, in milliseconds since 1970.
-    until: Cell<i64>,
+    /// When the fence ends unless it is renewed.
+    until: Cell<Timestamp>,
     queue: RefCell<Vec<Entry>>,
     /// The content of the journal, with all entries that were stored.
     state: RefCell<Journal>,
@@ -92,7 +93,13 @@ pub struct Writer {
 
 impl Writer {
     /// `state` is the journal with the fence of the invocation, which ends at `until`.
-    pub(super) fn new(invocation: &Invocation, lease: Lease, state: Journal, next: u64, until: i64) -> Self {
+    pub(super) fn new(
+        invocation: &Invocation,
+        lease: Lease,
+        state: Journal,
+        next: u64,
+        until: Timestamp,
+    ) -> Self {
         Self {
             invocation: invocation.clone(),
             lease,
@@ -216,7 +223,7 @@ impl Writer {
         loop {
             let now = settings::now();
             let until = self.until.get();
-            let pause = millis(self.lease.renewal_due(until) - now);
+            let pause = self.lease.renewal_due(until).since(now);
             if now >= until {
                 return self.lapsed();
             }
@@ -224,7 +231,7 @@ impl Writer {
                 system::sleep(pause).await;
                 continue;
             }
-            match system::timeout(millis(until - now), self.renew_if_due()).await {
+            match system::timeout(until.since(now), self.renew_if_due()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return error,
                 Err(_) => return self.lapsed(),
@@ -245,11 +252,6 @@ impl Writer {
 }
 
 /// Returns what the work yields, or `None` if it is not done at that time and was given up.
-pub(super) async fn before<T>(time: i64, work: impl Future<Output = T>) -> Option<T> {
-    system::timeout(millis(time - settings::now()), work).await.ok()
-}
-
-/// Converts milliseconds. A negative number gives no time at all.
-fn millis(count: i64) -> Duration {
-    Duration::from_millis(u64::try_from(count).unwrap_or(0))
+pub(super) async fn before<T>(time: Timestamp, work: impl Future<Output = T>) -> Option<T> {
+    system::timeout(time.since(settings::now()), work).await.ok()
 }

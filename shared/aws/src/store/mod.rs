@@ -34,6 +34,7 @@ use aws_sdk_s3::Client;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::run::documents::assets::upload_changed;
 use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
 use crate::clients::failure::Failure;
@@ -73,8 +74,8 @@ macro_rules! request {
 pub struct Object {
     pub body: Vec<u8>,
     pub etag: String,
-    /// The time of the last write in milliseconds since 1970, by the clock of S3 and in whole seconds.
-    pub last_modified: i64,
+    /// The time of the last write, by the clock of S3 and in whole seconds.
+    pub last_modified: Timestamp,
     /// The nonce of the write that created the object, if cdkd has written it.
     pub nonce: Option<String>,
     /// The id of this version, if the bucket has versions.
@@ -88,8 +89,8 @@ pub struct Listed {
     pub etag: String,
     /// The size in bytes.
     pub size: u64,
-    /// The time of the last write in milliseconds since 1970.
-    pub modified: i64,
+    /// The time of the last write.
+    pub modified: Timestamp,
 }
 
 /// The result of a conditional read.

@@ -16,6 +16,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use super::{Listed, NONCE, Store, object_error};
 use crate::clients::failure::{Failure, Refusal};
 use crate::settings;
+use crate::system::from_sdk;
 
 /// An object that is written in parts. It has to be [completed](Parts::complete) or
 /// [given up](Parts::give_up).
@@ -158,7 +159,7 @@ impl Store {
         let Ok(listing) = listing else { return };
         let now = settings::now();
         for upload in listing.uploads.unwrap_or_default() {
-            let began = upload.initiated.and_then(|time| time.to_millis().ok()).unwrap_or(now);
+            let began = upload.initiated.and_then(from_sdk).unwrap_or(now);
             let (Some(found), Some(id)) = (upload.key, upload.upload_id) else { continue };
             if found == key && are_abandoned(began, now) {
                 let parts = Parts {

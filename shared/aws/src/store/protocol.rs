@@ -115,8 +115,7 @@ impl EffectHandler for LockAndJournal<'_> {
                     Reply::Done
                 }
                 Effect::Wait { until } => {
-                    let wait = u64::try_from(until - settings::now()).unwrap_or(0);
-                    system::sleep(Duration::from_millis(wait)).await;
+                    system::sleep(until.since(settings::now())).await;
                     Reply::Done
                 }
                 other => return Err(unknown(&other)),

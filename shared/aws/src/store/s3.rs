@@ -11,6 +11,7 @@ use aws_sdk_s3::primitives::{ByteStream, ByteStreamError, DateTime};
 use aws_sdk_s3::types::{BucketLocationConstraint, Delete, ObjectIdentifier};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::timestamp::Timestamp;
 use tokio::sync::OnceCell;
 
 use super::{Condition, Listed, NONCE, Object};
@@ -188,7 +189,7 @@ impl ObjectApi for S3 {
             let size = size.unwrap_or(body.len() as u64);
             let object = Object {
                 etag: response.e_tag.unwrap_or_default(),
-                last_modified: millis(response.last_modified),
+                last_modified: timestamp(response.last_modified),
                 nonce: response.metadata.and_then(|mut metadata| metadata.remove(NONCE)),
                 version: response.version_id,
                 body,
@@ -206,7 +207,7 @@ impl ObjectApi for S3 {
                 key: key.to_owned(),
                 etag: response.e_tag.unwrap_or_default(),
                 size: bytes(response.content_length),
-                modified: millis(response.last_modified),
+                modified: timestamp(response.last_modified),
             })
         })
     }
@@ -301,7 +302,7 @@ impl ObjectApi for S3 {
                 version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),
                 etag: version.e_tag.unwrap_or_default(),
                 size: bytes(version.size),
-                modified: millis(version.last_modified),
+                modified: timestamp(version.last_modified),
                 current: version.is_latest == Some(true),
                 known: false,
             });
@@ -322,7 +323,7 @@ impl From<aws_sdk_s3::types::Object> for Listed {
             key: object.key.unwrap_or_default(),
             etag: object.e_tag.unwrap_or_default(),
             size: bytes(object.size),
-            modified: millis(object.last_modified),
+            modified: timestamp(object.last_modified),
         }
     }
 }
@@ -331,8 +332,8 @@ fn bytes(size: Option<i64>) -> u64 {
     size.and_then(|size| u64::try_from(size).ok()).unwrap_or(0)
 }
 
-fn millis(time: Option<DateTime>) -> i64 {
-    time.map_or(0, |time| time.secs() * 1000)
+fn timestamp(time: Option<DateTime>) -> Timestamp {
+    time.map_or(Timestamp::EPOCH, |time| Timestamp::from_secs(time.secs()))
 }
 
 fn unread(error: &ByteStreamError) -> Failure {

@@ -38,14 +38,14 @@ pub use crate::store::stack_records::StackRecordStore;
 use crate::tasks::{UNLIMITED, concurrently};
 use crate::{Invocation, settings, system};
 
-/// How much of its time an invocation keeps for its own work when it waits for others, in milliseconds.
-const KEPT: i64 = 2000;
+/// How much of its time an invocation keeps for its own work when it waits for others.
+const KEPT: Duration = Duration::from_secs(2);
 
 /// How many stacks are entered or left, or have their locks renewed, at the same time.
 const AT_ONCE: usize = 16;
 
-/// How long a scrub or a drift check waits for a stack that another run works on, in milliseconds.
-pub const LOCK_TIMEOUT: i64 = 5_000;
+/// How long a scrub or a drift check waits for a stack that another run works on.
+pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the owner for a new lock of a run.
 pub fn lock_owner(run: &Run) -> Result<LockOwner> {

@@ -1,47 +1,48 @@
 //! Estimates how long a run takes, from what earlier runs took.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cdkd_core::plan::typical_seconds;
 use cdkd_core::run::reports::progress::Progress;
 use cdkd_core::run::reports::result::ResultView;
 use cdkd_core::run::steps::apply::Work;
+use cdkd_core::timestamp::Timestamp;
 
-/// How many milliseconds steps took in earlier runs, by type and operation.
+/// How long steps took in earlier runs, by type and operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Estimates(BTreeMap<(String, &'static str), i64>);
+pub struct Estimates(BTreeMap<(String, &'static str), Duration>);
 
 impl Estimates {
     /// Reads the documents `result.json` of earlier runs.
-    pub fn of(results: &[ResultView]) -> Self {
-        let mut seen: BTreeMap<(String, &'static str), Vec<i64>> = BTreeMap::new();
+    pub fn from_results(results: &[ResultView]) -> Self {
+        let mut seen: BTreeMap<(String, &'static str), Vec<Duration>> = BTreeMap::new();
         let stacks = results.iter().flat_map(|result| &result.stacks);
         for step in stacks.filter_map(|stack| stack.steps.as_ref()).flatten() {
             if let Some(type_name) = &step.type_name {
-                seen.entry((type_name.clone(), kind(step.operation))).or_default().push(step.milliseconds);
+                seen.entry((type_name.clone(), kind(step.operation))).or_default().push(step.duration());
             }
         }
-        let median = |mut times: Vec<i64>| {
+        let median = |mut times: Vec<Duration>| {
             times.sort_unstable();
             times.get(times.len() / 2).copied().unwrap_or_default()
         };
-        Self(seen.into_iter().map(|(of, times)| (of, median(times))).collect())
+        Self(seen.into_iter().map(|(work, times)| (work, median(times))).collect())
     }
 
-    /// Returns the milliseconds that a step will take. If no earlier run had such a step, others' medians count.
-    pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> i64 {
+    /// Returns how long a step will take. If no earlier run had such a step, the typical time of its type counts.
+    pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
         let type_name = type_name.unwrap_or_default();
         let known = self.0.get(&(type_name.to_owned(), operation.map_or("make", kind)));
-        known.copied().unwrap_or_else(|| i64::try_from(typical_seconds(type_name)).unwrap_or_default() * 1000)
+        known.copied().unwrap_or_else(|| Duration::from_secs(typical_seconds(type_name)))
     }
 
-    /// Returns the milliseconds until the steps of a stack have ended: the longest chain of those that wait for each
-    /// other. `now` is in milliseconds since 1970.
-    pub fn left(&self, progress: &Progress, now: i64) -> i64 {
-        let mut ends: BTreeMap<&str, i64> = BTreeMap::new();
+    /// Returns the time until the steps of a stack have ended: the longest chain of those that wait for each other.
+    pub fn left(&self, progress: &Progress, now: Timestamp) -> Duration {
+        let mut ends: BTreeMap<&str, Duration> = BTreeMap::new();
         for step in &progress.running {
             let takes = self.step(step.type_name.as_deref(), step.operation);
-            ends.insert(&step.logical_id, (takes - (now - step.started)).max(0));
+            ends.insert(&step.logical_id, (step.started + takes).since(now));
         }
         // Every pass finds the end of at least one more step, unless they wait for something that is not listed.
         let mut waiting: Vec<_> = progress.waiting.iter().collect();
@@ -90,11 +91,12 @@ mod tests {
             step("T::A::B", "create", 9000), step("T::A::B", "create", 3000), step("T::A::B", "create", 4000),
             step("T::A::B", "delete", 500),
         ] }, { "outcome": "failed" }] });
-        let estimates =
-            Estimates::of(&[result, json!({})].map(|result| serde_json::from_value(result).unwrap()));
-        assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Replace)), 4000);
-        assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Delete)), 500);
-        assert_eq!(estimates.step(Some("AWS::RDS::DBInstance"), Some(Work::Create)), 339_000);
+        let estimates = Estimates::from_results(
+            &[result, json!({})].map(|result| serde_json::from_value(result).unwrap()),
+        );
+        assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Replace)).as_millis(), 4000);
+        assert_eq!(estimates.step(Some("T::A::B"), Some(Work::Delete)).as_millis(), 500);
+        assert_eq!(estimates.step(Some("AWS::RDS::DBInstance"), Some(Work::Create)).as_millis(), 339_000);
 
         let progress = json!({
             "execution": "e", "done": 0, "left": 4,
@@ -108,7 +110,7 @@ mod tests {
         let progress: Progress = serde_json::from_value(progress).unwrap();
         let table = [(1000, 12_000), (4000, 9000), (60_000, 8000)];
         for (now, left) in table {
-            assert_eq!(estimates.left(&progress, now), left, "{now}");
+            assert_eq!(estimates.left(&progress, Timestamp::from_millis(now)).as_millis(), left, "{now}");
         }
     }
 }

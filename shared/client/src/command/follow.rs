@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::arn::execution_name;
 use cdkd_core::error::Cause;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::plan::show::{Remarks, StackView, report_in};
@@ -18,6 +19,7 @@ use cdkd_core::run::steps::apply::{DoneStep, Work};
 use cdkd_core::run::steps::finish::StackResult;
 use cdkd_core::run::steps::prepare::Prepared;
 use cdkd_core::run::{Document as _, Run};
+use cdkd_core::timestamp::Timestamp;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -40,7 +42,7 @@ const EARLIER: i32 = 5;
 const SHOWN: usize = 8;
 /// Without a terminal, a resource is shown only when it has ended, unless it takes longer than this. Some pipelines stop jobs
 /// that say nothing for long.
-const LONG: i64 = 20_000;
+const LONG: Duration = Duration::from_secs(20);
 
 /// A run that has ended.
 pub struct Ended {
@@ -140,7 +142,7 @@ pub async fn follow_with(
     names: Constructs,
     terminal: &Terminal,
 ) -> Result<Ended> {
-    let name = execution.rsplit(':').next().unwrap_or_default();
+    let name = execution_name(execution);
     let folder = folder_of(execution);
     terminal.detail(&format!("the execution is {execution}, and its documents are in {folder}/"));
     let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
@@ -207,7 +209,7 @@ pub async fn follow_with(
 
 /// Returns the folder of a run in the runs bucket.
 pub fn folder_of(execution: &str) -> String {
-    let name = execution.rsplit(':').next().unwrap_or_default();
+    let name = execution_name(execution);
     format!("runs/{}", Run::of_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
 }
 
@@ -238,12 +240,12 @@ async fn earlier_runs(client: Client) -> Estimates {
         let document = client.document(&format!("runs/{}/result.json", run.name())).await.ok().flatten();
         results.extend(document.and_then(|text| serde_json::from_slice(&text).ok()));
     }
-    Estimates::of(&results)
+    Estimates::from_results(&results)
 }
 
 /// Asks whether a run is to be stopped, or only the waiting. Returns if neither.
 async fn leave(client: &Client, execution: &str, terminal: &Terminal) -> Result<()> {
-    let name = show::short(execution.rsplit(':').next().unwrap_or_default());
+    let name = show::short(execution_name(execution));
     let goes_on = || {
         Error::of(Code::StillRunning, "the run continues").hint(format!(
             "`cdkdctl logs {name}` shows it again; `aws stepfunctions stop-execution --execution-arn {execution}` stops it"
@@ -285,7 +287,7 @@ fn watched_alarms(config: &Value) -> Option<RollbackTriggers> {
 /// Says why a deploy will go on after its last step, if it watches alarms.
 fn note_on_alarms(config: &Value) -> Option<String> {
     let minutes = watched_alarms(config)?.monitoring_time_minutes;
-    let time = span(i64::from(minutes) * 60);
+    let time = span(Duration::from_mins(minutes.into()));
     (minutes > 0).then(|| format!("after its changes, the deploy watches its alarms for {time}"))
 }
 
@@ -376,8 +378,10 @@ struct RunView {
     waits_for: Option<WaitNotice>,
     /// The stacks whose plans were read for the construct paths of deleted resources.
     read_plans: BTreeSet<String>,
-    /// The steps that were printed, as stack, logical id and start.
-    printed: BTreeSet<(String, String, i64)>,
+    /// The steps whose end was printed, as stack, logical id and start.
+    printed: BTreeSet<(String, String, Timestamp)>,
+    /// The steps of which a line has said that they take long, in the same form.
+    announced: BTreeSet<(String, String, Timestamp)>,
     /// The resources that the run has replaced, as stack and logical id.
     replaced: BTreeSet<(String, String)>,
 }
@@ -430,14 +434,14 @@ impl RunView {
 
     /// Returns a line for each step that has ended since the last call. If there is no other way to see that a step takes
     /// long, there is a line for that, too.
-    fn news(&mut self, stack: &str, progress: &Progress, now: i64, terminal: &Terminal) -> Vec<String> {
+    fn news(&mut self, stack: &str, progress: &Progress, now: Timestamp, terminal: &Terminal) -> Vec<String> {
         let ended = self.ended(stack, &progress.ended, &progress.failed, terminal);
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let is_hidden = !terminal.is_interactive();
-        for step in progress.running.iter().filter(|step| is_hidden && now - step.started > LONG) {
-            if self.printed.insert((stack.to_owned(), step.logical_id.clone(), -step.started)) {
+        for step in progress.running.iter().filter(|step| is_hidden && now.since(step.started) > LONG) {
+            if self.announced.insert((stack.to_owned(), step.logical_id.clone(), step.started)) {
                 let of_type = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-                let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation) / 1000);
+                let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation));
                 let name = name_of(stack);
                 let resource = self.constructs.name(stack, &step.logical_id);
                 lines.push(format!("{name}  working on {resource}{of_type}, which takes about {takes}"));
@@ -453,12 +457,12 @@ impl RunView {
         done: &[DoneStep],
         failed: &[DoneStep],
         terminal: &Terminal,
-    ) -> Vec<(i64, String)> {
+    ) -> Vec<(Timestamp, String)> {
         let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
         let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
-        steps.sort_by_key(|(step, _)| step.started + step.milliseconds);
+        steps.sort_by_key(|(step, _)| step.ended_at());
         let new = steps.into_iter().filter(|(step, _)| {
-            self.printed.insert((stack.to_owned(), step.logical_id.clone(), step.started))
+            self.printed.insert((stack.to_owned(), step.logical_id.clone(), step.started_at()))
         });
         new.filter_map(|(step, has_failed)| {
             let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
@@ -469,10 +473,7 @@ impl RunView {
                 Work::Delete if self.replaced.contains(&place) => resource.push_str(" (the unused one)"),
                 _ => {}
             }
-            Some((
-                step.started + step.milliseconds,
-                line(name_of(stack), &resource, step, has_failed, terminal)?,
-            ))
+            Some((step.ended_at(), line(name_of(stack), &resource, step, has_failed, terminal)?))
         })
         .collect()
     }
@@ -491,7 +492,6 @@ impl RunView {
     /// Describes what is done at the moment: the resources in progress, the oldest at the top, and how far
     /// the run is.
     fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
-        let elapsed = i64::try_from(elapsed.as_secs()).unwrap_or_default();
         let now = now();
         let steps = self
             .progress
@@ -504,11 +504,14 @@ impl RunView {
             .take(SHOWN)
             .map(|(stack, step)| {
                 let type_name = step.type_name.as_deref();
-                let about = self.estimates.step(type_name, step.operation) / 1000;
-                let took = (now - step.started) / 1000;
+                let about = self.estimates.step(type_name, step.operation);
+                let took = now.since(step.started);
                 // Nobody needs to know that three seconds are almost over.
-                let time =
-                    if about > 9 { format!("{} of about {}", span(took), span(about)) } else { span(took) };
+                let time = if about.as_secs() > 9 {
+                    format!("{} of about {}", span(took), span(about))
+                } else {
+                    span(took)
+                };
                 let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
                 let name = self.constructs.name(stack, &step.logical_id);
                 let resource = format!("{name}  {}", type_name.unwrap_or_default());
@@ -526,18 +529,17 @@ impl RunView {
             format!("running for {}", span(elapsed))
         } else {
             let rest = self.progress.values().map(|progress| self.estimates.left(progress, now)).max();
-            let rest = rest.map_or(0, |rest| rest / 1000);
-            let rest = if rest > 9 { format!(", about {} left", span(rest)) } else { String::new() };
+            let rest = rest.unwrap_or_default();
+            let rest =
+                if rest.as_secs() > 9 { format!(", about {} left", span(rest)) } else { String::new() };
             format!("{done} of {} steps done after {}{rest}", done + left, span(elapsed))
         };
         table(&rows) + &others + &terminal.paint(Color::Gray, &last)
     }
 }
 
-/// Returns the time in milliseconds since 1970.
-pub fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or_default()
+pub fn now() -> Timestamp {
+    Timestamp::EPOCH + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Returns the name of a stack from `name/region`.
@@ -579,7 +581,7 @@ fn line(
     let took = if step.milliseconds < 10_000 {
         format!("{}.{} s", step.milliseconds / 1000, step.milliseconds % 1000 / 100)
     } else {
-        span(step.milliseconds / 1000)
+        span(step.duration())
     };
     Some(format!("{stack}  {did}  {took:>6}  {resource}  {type_name}"))
 }
@@ -611,10 +613,10 @@ mod tests {
             "Web  created    1.2 s  B  AWS::SQS::Queue",
             "Web  could not update  1 min 1 s  C  AWS::SQS::Queue",
         ];
-        assert_eq!(view.news("Web/eu-west-1", &first, 1000, &plain), told);
+        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(1000), &plain), told);
         let long = ["Web  working on Db (AWS::RDS::DBInstance), which takes about 5 min 39 s"];
-        assert_eq!(view.news("Web/eu-west-1", &first, 30_000, &plain), long);
-        assert_eq!(view.news("Web/eu-west-1", &first, 60_000, &plain), [""; 0]);
+        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(30_000), &plain), long);
+        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(60_000), &plain), [""; 0]);
 
         let stacks = json!([
             {"stack": "Net", "region": "eu-west-1", "outcome": "deployed", "steps": [step("E", "delete", 90, 80)]},

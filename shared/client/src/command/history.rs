@@ -107,7 +107,7 @@ fn row(
         EntryStatus::Unpublished => ", not finished",
     };
     vec![
-        date(key.at / 1000),
+        date(key.time()),
         show::short(&key.run).to_owned(),
         stack.stack.to_string(),
         stack.region.to_string(),

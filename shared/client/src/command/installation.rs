@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use cdkd_client::{Client, Error, ExpiredStack, InstallOptions, Installation, Machine, Package, Result};
 use cdkd_core::Code;
 use cdkd_core::assets::info::{RegionInfo, StorageInfo};
 use cdkd_core::name::Account;
 use cdkd_core::text::several;
+use cdkd_core::timestamp::Timestamp;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -338,7 +340,7 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
             })),
             Err(error) => findings.push(Finding::problem(error.to_string())),
         }
-        match client.expired_stacks(now()).await {
+        match client.expired_stacks(now().as_millis()).await {
             Ok(stacks) => findings.extend(stacks.iter().map(expiry_finding)),
             Err(error) => terminal.note(&format!("expired stacks are not shown: {}", error.message)),
         }
@@ -364,9 +366,9 @@ pub async fn doctor(output: &Output, terminal: &Terminal) -> Result<()> {
 
 /// The schedule needs one check for each stack of a chain, so an expired stack is a problem only after a day.
 fn expiry_finding(stack: &ExpiredStack) -> Finding {
-    const DAY: i64 = 24 * 60 * 60 * 1000;
+    const DAY: Duration = Duration::from_hours(24);
 
-    if now() - stack.since < DAY {
+    if now().since(Timestamp::from_millis(stack.since)) < DAY {
         Finding::healthy(stack.to_string())
     } else {
         Finding::problem(format!("{stack}; remove the cause, or deploy it with `--expire-in never`"))

@@ -290,7 +290,7 @@ fn at_least_one(text: &str) -> std::result::Result<NonZero<u32>, String> {
 }
 
 fn seconds_to_wait(text: &str) -> std::result::Result<u32, String> {
-    let with_unit = || u32::try_from(cdkd_core::text::parse_duration(text)? / 1000).ok();
+    let with_unit = || u32::try_from(cdkd_core::text::parse_duration(text)?.as_secs()).ok();
     let seconds = text.parse().ok().or_else(with_unit).filter(|seconds| *seconds <= LONGEST_WAIT);
     seconds.ok_or_else(|| format!("write a number of seconds, at most {LONGEST_WAIT}, which is a day"))
 }

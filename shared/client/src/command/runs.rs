@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use cdkd_client::{Client, Error, Execution, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::arn::execution_name;
 use clap::Args;
 use serde_json::json;
 
@@ -171,7 +172,7 @@ impl Timeline {
     pub async fn run(self, output: &Output, terminal: &Terminal) -> Result<()> {
         let client = connect(output, terminal).await?;
         let execution = self.of.find(&client, false).await?;
-        let name = show::short(execution.rsplit(':').next().unwrap_or_default());
+        let name = show::short(execution_name(&execution));
         let key = format!("{}/timeline.html", folder_of(&execution));
         if output.print {
             let bucket = format!("cdkd-runs-{}-{}", client.account, client.region);

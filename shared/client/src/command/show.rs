@@ -1,11 +1,13 @@
 //! Describes runs and plans for people.
 
+use cdkd_core::arn::Arn;
 use cdkd_core::assembly::automatic_output::is_automatic;
 use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
 use cdkd_core::plan::Counts;
 use cdkd_core::run::reports::result::{ResultView, view};
 use cdkd_core::run::steps::finish::{Outcome, StackResult};
 use cdkd_core::text::{format_time, one_line};
+use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::follow::Ended;
@@ -140,7 +142,7 @@ pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> Strin
 
 /// Returns the name of a user or a role with its session, from the ARN.
 pub fn person(caller: &str) -> &str {
-    let name = caller.splitn(6, ':').nth(5).unwrap_or(caller);
+    let name = Arn::parse(caller).map_or(caller, |arn| arn.resource);
     name.split_once('/').map_or(name, |(_, name)| name)
 }
 
@@ -199,11 +201,13 @@ pub fn runs(rows: &[RunRow], as_json: bool) -> String {
         };
         vec![
             short(&row.name).to_owned(),
-            format_time(row.started * 1000),
+            format_time(Timestamp::from_secs(row.started)),
             if started_by.is_empty() { "-".to_owned() } else { started_by },
             format!("{operation} {stacks}"),
             result.to_owned(),
-            row.ended.map_or_else(String::new, |ended| span(ended - row.started)),
+            row.ended.map_or_else(String::new, |ended| {
+                span(Timestamp::from_secs(ended).since(Timestamp::from_secs(row.started)))
+            }),
         ]
     };
     table(&rows.iter().map(cells).collect::<Vec<_>>())

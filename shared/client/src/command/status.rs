@@ -8,6 +8,7 @@ use cdkd_core::references::abridged;
 use cdkd_core::references::picture::PictureView;
 use cdkd_core::run::rollback::live::PartialDeploy;
 use cdkd_core::text::one_line;
+use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::account::connect;
@@ -75,9 +76,12 @@ impl Details {
         });
 
         let mut expired = Vec::new();
-        if endings.expiring.values().any(|end| *end <= now() / 1000) {
-            expired =
-                or_note(client.expired_stacks(now()).await, "the reasons why expired stacks stay", terminal);
+        if endings.expiring.values().any(|end| *end <= now().as_secs()) {
+            expired = or_note(
+                client.expired_stacks(now().as_millis()).await,
+                "the reasons why expired stacks stay",
+                terminal,
+            );
         }
 
         let reads = OutputReads::parse(&graph).unwrap_or_default();
@@ -136,12 +140,12 @@ impl Details {
 
     fn table_row(&self, stack: &DeployedStack, terminal: &Terminal) -> Vec<String> {
         let key = &stack.key;
-        let now = now() / 1000;
+        let now = now();
 
         let mut cells = vec![
             key.stack.to_string(),
             key.region.to_string(),
-            format!("changed {} ago", span(now - stack.changed)),
+            format!("changed {} ago", span(now.since(Timestamp::from_secs(stack.changed)))),
         ];
         if !self.deploys.commits.is_empty() {
             cells.push(
@@ -161,6 +165,7 @@ impl Details {
             notes.push(terminal.paint_result(Color::Yellow, "deploy only partly through"));
         }
         if let Some(&end) = self.endings.expiring.get(key) {
+            let end = Timestamp::from_secs(end);
             notes.push(format!("{} {}", if end > now { "expires" } else { "expired" }, date(end)));
         }
         cells.push(notes.join(", "));

@@ -9,6 +9,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::text::COMMANDS_OF_RUNNERS;
 use cdkd_core::text::{between_words, escape, is_unprintable};
+use cdkd_core::timestamp::Timestamp;
 use console::{Term, truncate_str};
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -364,15 +365,15 @@ pub fn table(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Formats a time that is given in seconds since 1970.
-pub fn date(seconds: i64) -> String {
+/// Formats a time in ISO 8601.
+pub fn date(time: Timestamp) -> String {
     use aws_sdk_s3::primitives::{DateTime, DateTimeFormat};
-    DateTime::from_secs(seconds).fmt(DateTimeFormat::DateTime).unwrap_or_default()
+    DateTime::from_secs(time.as_secs()).fmt(DateTimeFormat::DateTime).unwrap_or_default()
 }
 
 /// Formats a time span in at most two units.
-pub fn span(seconds: i64) -> String {
-    match seconds.max(0) {
+pub fn span(duration: Duration) -> String {
+    match duration.as_secs() {
         seconds @ ..60 => format!("{seconds} s"),
         seconds @ ..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
         seconds @ ..172_800 => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
@@ -389,10 +390,9 @@ mod tests {
         let row = |cells: [&str; 3]| cells.map(str::to_owned).to_vec();
         let rows = [row(["Net", "eu-west-1", "deployed"]), row(["WebApp", "us-east-1", ""])];
         assert_eq!(table(&rows), "Net     eu-west-1  deployed\nWebApp  us-east-1\n");
-        let table =
-            [(-1, "0 s"), (59, "59 s"), (192, "3 min 12 s"), (7500, "2 h 5 min"), (200_000, "2 days")];
+        let table = [(0, "0 s"), (59, "59 s"), (192, "3 min 12 s"), (7500, "2 h 5 min"), (200_000, "2 days")];
         for (seconds, expected) in table {
-            assert_eq!(span(seconds), expected);
+            assert_eq!(span(Duration::from_secs(seconds)), expected);
         }
     }
 

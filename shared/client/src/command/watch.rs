@@ -28,7 +28,7 @@ pub async fn watch(deploy: &Deploy, output: &Output, terminal: &Terminal) -> Res
     let outputs_file = deploy.outputs_file(&app.settings)?;
     let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(outputs_file.as_deref()).collect();
     let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
-    let mut logs = Logs { functions: FunctionLogs::since(now()), client: None, failure: None };
+    let mut logs = Logs { functions: FunctionLogs::since(now().as_millis()), client: None, failure: None };
     let standby = Standby::default();
     let mut earlier = None;
     loop {
@@ -118,7 +118,7 @@ impl Logs {
                 terminal.print(&format!("{function}  {}", line.replace('\t', " ")));
             }
         };
-        if let Err(error) = self.functions.read(client, now(), print).await {
+        if let Err(error) = self.functions.read(client, now().as_millis(), print).await {
             self.show_failure(error, terminal);
         }
     }

@@ -17,6 +17,7 @@ use crate::template::drawn_names::{self, DrawnName, ForeignRead};
 use crate::template::for_cloudformation::pins::unpinned;
 use crate::template::for_cloudformation::{original, texts};
 use crate::template::{Lookup, LookupResult};
+use crate::timestamp::Timestamp;
 
 /// The metadata in which CDK writes the file with the template of a nested stack.
 pub(crate) const TEMPLATE_FILE: &str = "aws:asset:path";
@@ -39,8 +40,8 @@ pub struct StackDescription {
     pub notification_arns: Vec<String>,
     /// The ARN of the role that has changed its resources, if it has one of its own.
     pub role: Option<String>,
-    /// When CloudFormation has last updated the stack, in milliseconds since 1970, or 0 if it has only created it.
-    pub last_update: i64,
+    /// When CloudFormation has last updated the stack, or 0 if it has only created it.
+    pub last_update: Timestamp,
     /// The names of the outputs that CloudFormation shows.
     pub outputs: Vec<String>,
     /// The names that the stack exports, each with the name of its output.
@@ -291,7 +292,7 @@ mod tests {
             tags: Map::new(),
             termination_protection: true,
             notification_arns: Vec::new(),
-            last_update: 0,
+            last_update: Timestamp::from_millis(0),
             outputs: vec!["X".into()],
             exports: [("x".into(), "X".into())].into(),
             rollback_triggers: None,

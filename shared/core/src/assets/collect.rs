@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::published::is_content_addressed;
+use crate::arn::Arn;
 use crate::assembly::asset_manifest::{AssetManifest, FileSource, Packaging};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::Account;
 
 /// A file or folder of the assembly, and the object as which it is published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,9 +124,8 @@ pub fn merge(files: impl IntoIterator<Item = File>) -> Result<Vec<File>> {
 
 /// Returns the account in the ARN of a role. It is `None` if the ARN has a placeholder there.
 pub(super) fn account_of_role(role: &str) -> Option<&str> {
-    role.split(':')
-        .nth(4)
-        .filter(|account| account.len() == 12 && account.bytes().all(|c| c.is_ascii_digit()))
+    let account = Arn::parse(role)?.account;
+    account.parse::<Account>().is_ok().then_some(account)
 }
 
 /// The place of an asset in asset storage, for errors.

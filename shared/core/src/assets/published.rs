@@ -5,7 +5,9 @@
 //! right size (requirement U7). But S3 gives each object an `ETag`, and a registry gives each image a digest, which nobody can
 //! choose. If it is the one that cdkd got when it published the asset, then the content is still the same.
 
+use crate::timestamp::Timestamp;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -128,11 +130,10 @@ pub fn is_content_addressed(key: &str) -> bool {
 }
 
 /// Whether nobody will complete a multipart upload any more. An invocation of a Lambda function ends after 15
-/// minutes at the latest, and a day is enough for a manual upload with another tool. The times are
-/// milliseconds since 1970.
-pub fn are_abandoned(began: i64, now: i64) -> bool {
-    const DAY: i64 = 24 * 60 * 60 * 1000;
-    now.saturating_sub(began) > DAY
+/// minutes at the latest, and a day is enough for a manual upload with another tool.
+pub fn are_abandoned(began: Timestamp, now: Timestamp) -> bool {
+    const DAY: Duration = Duration::from_hours(24);
+    now.since(began) > DAY
 }
 
 #[cfg(test)]
@@ -168,9 +169,16 @@ mod tests {
         let table =
             [(0, false), (15 * minute, false), (24 * 60 * minute, false), (24 * 60 * minute + 1, true)];
         for (ago, expected) in table {
-            assert_eq!(are_abandoned(now - ago, now), expected, "{ago}");
+            assert_eq!(
+                are_abandoned(Timestamp::from_millis(now - ago), Timestamp::from_millis(now)),
+                expected,
+                "{ago}"
+            );
         }
-        assert!(!are_abandoned(now + minute, now), "a clock that is behind");
+        assert!(
+            !are_abandoned(Timestamp::from_millis(now + minute), Timestamp::from_millis(now)),
+            "a clock that is behind"
+        );
     }
 
     fn asset(size: Option<u64>, crc32: Option<u32>, source: Option<&str>) -> AssetToPublish {

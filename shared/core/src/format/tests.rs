@@ -18,6 +18,7 @@ use crate::run::{self, Document};
 use crate::scrub::clean::{CleanStacks, EXAMINER};
 use crate::state::Record;
 use crate::state::lock::Lock;
+use crate::timestamp::Timestamp;
 use crate::{drift, scrub};
 
 fn key() -> RecordKey {
@@ -73,7 +74,7 @@ fn documents_with_a_version_field_of_their_own_open_whole() {
         ParsedIndex::Corrupt => panic!("the index counts as corrupt"),
     });
     survives(include_str!("fixtures/references.json"), |body| {
-        References::parse(body, region).unwrap().to_bytes(region, 1_798_184_069_934)
+        References::parse(body, region).unwrap().to_bytes(region, Timestamp::from_millis(1_798_184_069_934))
     });
     survives(include_str!("fixtures/marker.json"), |body| {
         Marker::parse(body, &"ap-northeast-3".parse().unwrap()).unwrap().to_bytes()

@@ -12,6 +12,7 @@ use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
 use crate::run::Run;
 use crate::state::lock::Lock;
+use crate::timestamp::Timestamp;
 
 /// The key of [`ReadDocuments`] in the state bucket, beside the marks of the regions. No region has this name.
 pub const READ: &str = "cdkd-garbage/documents.json";
@@ -70,7 +71,7 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
 /// Returns the run that holds a lock, if it deploys or destroys. Its documents name the assets that it needs.
 ///
 /// Fails with `StackLocked` if another tool is running, because nobody knows which assets it needs.
-pub fn run_at_work(lock: &Lock, key: &RecordKey, now: i64) -> Result<Option<Run>> {
+pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
     match lock.execution().and_then(Run::of_execution) {
         Some(run) => Ok(Some(run).filter(|run| !run.operation.only_examines())),
         None if lock.has_expired(now) => Ok(None),
@@ -150,7 +151,8 @@ mod tests {
     fn a17_records_templates_and_journals_under_any_prefix_count() {
         let lock = StateObject::Lock(RecordKey::parse("App", "eu-west-1").unwrap());
         let execution = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:e".to_owned();
-        let waiting = Position { started: 7, execution: execution.clone() }.key("team/a");
+        let waiting =
+            Position { started: Timestamp::from_millis(7), execution: execution.clone() }.key("team/a");
         let table = [
             ("cdkd/App/eu-west-1/state.json", Some(StateObject::Document)),
             ("cdkd/App~Child/eu-west-1/state.json", Some(StateObject::Document)),
@@ -196,7 +198,7 @@ mod tests {
     fn a17_a_lock_leads_to_the_documents_of_its_run() {
         let key = RecordKey::parse("App", "eu-west-1").unwrap();
         let arn = |machine: &str| format!("arn:aws:states:eu-west-1:123456789012:execution:{machine}:e");
-        let run = |holder: Option<String>, now: i64| {
+        let run = |holder: Option<String>, now: Timestamp| {
             let lock = json!({"owner": "ann@host:12", "expiresAt": 0, "execution": holder}).to_string();
             let run = run_at_work(&Lock::parse(lock.as_bytes(), &key).unwrap(), &key, now);
             run.map(|run| run.map(|run| run.document(""))).map_err(|error| error.code())
@@ -204,13 +206,13 @@ mod tests {
         let documents = Ok(Some("runs/e/".to_owned()));
         // An execution may work for longer than its lock says.
         for now in [0, i64::MAX] {
-            assert_eq!(run(Some(arn("cdkd-deploy")), now), documents);
-            assert_eq!(run(Some(arn("cdkd-destroy")), now), documents);
-            assert_eq!(run(Some(arn("cdkd-scrub")), now), Ok(None));
+            assert_eq!(run(Some(arn("cdkd-deploy")), Timestamp::from_millis(now)), documents);
+            assert_eq!(run(Some(arn("cdkd-destroy")), Timestamp::from_millis(now)), documents);
+            assert_eq!(run(Some(arn("cdkd-scrub")), Timestamp::from_millis(now)), Ok(None));
         }
         for holder in [None, Some(arn("other"))] {
-            assert_eq!(run(holder.clone(), 0), Err(Code::StackLocked));
-            assert_eq!(run(holder, i64::MAX), Ok(None));
+            assert_eq!(run(holder.clone(), Timestamp::from_millis(0)), Err(Code::StackLocked));
+            assert_eq!(run(holder, Timestamp::from_millis(i64::MAX)), Ok(None));
         }
     }
 

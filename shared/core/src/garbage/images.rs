@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::StoredAsset;
 use crate::assets::images::tagged_name;
 use crate::error::{Code, Error, Result};
+use crate::timestamp::Timestamp;
 
 /// The media types of image indexes (OCI Image Format Specification; Docker documentation, "Image Manifest V 2, Schema 2").
 pub const INDEX_TYPES: [&str; 2] =
@@ -22,8 +23,8 @@ pub struct Image {
     pub digest: String,
     pub tags: Vec<String>,
     pub bytes: u64,
-    /// The time at which it was pushed, in milliseconds since 1970.
-    pub pushed: i64,
+    /// The time at which it was pushed.
+    pub pushed: Timestamp,
     /// The digests of the images that belong to this one.
     pub parts: Vec<String>,
     /// The digest of the image to which this one belongs, such as that of a signature.
@@ -101,7 +102,13 @@ mod tests {
 
     fn image(digest: &str, tags: &[&str], pushed: i64) -> Image {
         let tags = tags.iter().map(|tag| (*tag).to_owned()).collect();
-        Image { digest: format!("sha256:{digest}"), tags, bytes: 5, pushed, ..Image::default() }
+        Image {
+            digest: format!("sha256:{digest}"),
+            tags,
+            bytes: 5,
+            pushed: Timestamp::from_millis(pushed),
+            ..Image::default()
+        }
     }
 
     #[test]
@@ -120,7 +127,13 @@ mod tests {
         let shown: Vec<String> = assets("r", &images)
             .iter()
             .map(|asset| {
-                format!("{} {} {} [{}]", asset.name, asset.bytes, asset.published, asset.related.join(" "))
+                format!(
+                    "{} {} {} [{}]",
+                    asset.name,
+                    asset.bytes,
+                    asset.published.as_millis(),
+                    asset.related.join(" ")
+                )
             })
             .collect();
         let expected = [

@@ -8,6 +8,7 @@
 //!   time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,28 +16,28 @@ use super::Reason;
 use crate::error::Result;
 use crate::format::{self, Format};
 use crate::name::Region;
+use crate::timestamp::Timestamp;
 
-const HOUR: i64 = 60 * 60 * 1000;
-/// How long an unused asset is marked before it is deleted, in milliseconds. By then the record or the lock of a run that
+/// How long an unused asset is marked before it is deleted. By then the record or the lock of a run that
 /// relies on it can be found.
-const WAITS_FOR: i64 = 24 * HOUR;
-/// How long a deletion is remembered, in milliseconds. A run may have looked for the asset before it was deleted, and ask for
+const WAITS_FOR: Duration = Duration::from_hours(24);
+/// How long a deletion is remembered. A run may have looked for the asset before it was deleted, and ask for
 /// the marks after that. Both happen in one invocation of a function.
-const REMEMBERED_FOR: i64 = HOUR;
+const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the key of the marks of a region in the state bucket.
 pub fn place(region: &Region) -> String {
     format!("cdkd-garbage/{region}.json")
 }
 
-/// The state of an unused asset. Times are milliseconds since 1970.
+/// The state of an unused asset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Mark {
     /// Nobody uses it since this time.
-    Marked(i64),
+    Marked(Timestamp),
     /// It is being deleted. After this time nobody deletes it any more.
-    Deleting(i64),
+    Deleting(Timestamp),
 }
 
 /// The marks of a region by the names of the assets.
@@ -50,8 +51,8 @@ pub struct Marks {
 pub struct PublishAgain {
     /// These assets have to be published, even if they seem to be there.
     pub assets: Vec<String>,
-    /// The time before which they must not be published, in milliseconds since 1970.
-    pub after: i64,
+    /// The time before which they must not be published.
+    pub after: Timestamp,
 }
 
 impl Format for Marks {
@@ -80,10 +81,12 @@ impl Marks {
 
     /// Marks the assets that nobody uses, and takes the marks off all others. Returns for each unused asset whether it is
     /// marked, due or deleted. `now` is the time before anything was read.
-    pub fn update(&mut self, unused: &[&str], now: i64) -> Vec<Reason> {
+    pub fn update(&mut self, unused: &[&str], now: Timestamp) -> Vec<Reason> {
         let earlier = std::mem::take(&mut self.marks);
         let decide = |name: &&str| match earlier.get(*name) {
-            Some(Mark::Marked(since)) if now - since >= WAITS_FOR => (Mark::Marked(*since), Reason::Due),
+            Some(Mark::Marked(since)) if now.since(*since) >= WAITS_FOR => {
+                (Mark::Marked(*since), Reason::Due)
+            }
             Some(Mark::Marked(since)) => (Mark::Marked(*since), Reason::Marked),
             Some(Mark::Deleting(until)) if *until > now => (Mark::Deleting(*until), Reason::Deleted),
             // An asset that outlived its deletion is marked like a new one, because a run may rely on it again.
@@ -98,12 +101,12 @@ impl Marks {
     }
 
     /// Says that these assets are being deleted until a time.
-    pub fn delete<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, until: i64) {
+    pub fn delete<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, until: Timestamp) {
         self.marks.extend(assets.into_iter().map(|name| (name.to_owned(), Mark::Deleting(until))));
     }
 
     /// Takes the marks off assets on which a run relies, and returns those that it has to publish again.
-    pub fn keep<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, now: i64) -> PublishAgain {
+    pub fn keep<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, now: Timestamp) -> PublishAgain {
         let mut again = PublishAgain::default();
         for name in assets {
             match self.marks.get(name) {
@@ -120,7 +123,7 @@ impl Marks {
 }
 
 impl Mark {
-    fn is_remembered(self, now: i64) -> bool {
+    fn is_remembered(self, now: Timestamp) -> bool {
         matches!(self, Self::Deleting(until) if until + REMEMBERED_FOR > now)
     }
 }
@@ -133,32 +136,36 @@ mod tests {
     use crate::error::Code;
 
     const MINUTE: i64 = 60 * 1000;
+    const HOUR: i64 = 60 * MINUTE;
     const DAY: i64 = 24 * HOUR;
 
     #[test]
     fn a17_an_unused_asset_is_marked_and_goes_a_day_later() {
         let mut marks = Marks::default();
-        assert_eq!(marks.update(&["a", "b"], 0), [Reason::Marked, Reason::Marked]);
-        assert_eq!(marks.update(&["a", "b"], DAY - 1), [Reason::Marked, Reason::Marked]);
+        assert_eq!(marks.update(&["a", "b"], Timestamp::from_millis(0)), [Reason::Marked, Reason::Marked]);
+        assert_eq!(
+            marks.update(&["a", "b"], Timestamp::from_millis(DAY - 1)),
+            [Reason::Marked, Reason::Marked]
+        );
         // Somebody uses `b` now. When this ends, the day begins again.
-        assert_eq!(marks.update(&["a"], DAY), [Reason::Due]);
-        assert_eq!(marks.update(&["a", "b"], DAY), [Reason::Due, Reason::Marked]);
-        marks.delete(["a"], DAY + MINUTE);
-        assert_eq!(marks.update(&["a", "b"], DAY), [Reason::Deleted, Reason::Marked]);
+        assert_eq!(marks.update(&["a"], Timestamp::from_millis(DAY)), [Reason::Due]);
+        assert_eq!(marks.update(&["a", "b"], Timestamp::from_millis(DAY)), [Reason::Due, Reason::Marked]);
+        marks.delete(["a"], Timestamp::from_millis(DAY + MINUTE));
+        assert_eq!(marks.update(&["a", "b"], Timestamp::from_millis(DAY)), [Reason::Deleted, Reason::Marked]);
         // The function died before it deleted the asset.
-        assert_eq!(marks.update(&["a"], DAY + MINUTE), [Reason::Marked]);
+        assert_eq!(marks.update(&["a"], Timestamp::from_millis(DAY + MINUTE)), [Reason::Marked]);
     }
 
     #[test]
     fn a17_a_run_takes_marks_off_and_publishes_again_what_is_being_deleted() {
         let mut marks = Marks::default();
-        marks.update(&["a", "b", "c"], 0);
-        marks.delete(["b"], MINUTE);
-        let again = PublishAgain { assets: vec!["b".into()], after: MINUTE };
+        marks.update(&["a", "b", "c"], Timestamp::from_millis(0));
+        marks.delete(["b"], Timestamp::from_millis(MINUTE));
+        let again = PublishAgain { assets: vec!["b".into()], after: Timestamp::from_millis(MINUTE) };
         for now in [0, MINUTE, HOUR] {
-            assert_eq!(marks.keep(["a", "b", "d"], now), again, "{now}");
+            assert_eq!(marks.keep(["a", "b", "d"], Timestamp::from_millis(now)), again, "{now}");
         }
-        assert_eq!(marks.keep(["b"], MINUTE + HOUR), PublishAgain::default());
+        assert_eq!(marks.keep(["b"], Timestamp::from_millis(MINUTE + HOUR)), PublishAgain::default());
         let region = "eu-west-1".parse().unwrap();
         let stored = marks.to_bytes();
         assert_eq!(
@@ -221,9 +228,9 @@ mod tests {
                     let is_unused =
                         !read && published.is_some_and(|published| read_at - published >= 30 * DAY);
                     let unused: &[&str] = if is_unused { &["a"] } else { &[] };
-                    if marks.update(unused, read_at) == [Reason::Due] {
+                    if marks.update(unused, Timestamp::from_millis(read_at)) == [Reason::Due] {
                         let until = now + 2 * MINUTE;
-                        marks.delete(["a"], until);
+                        marks.delete(["a"], Timestamp::from_millis(until));
                         if !case.dies {
                             events.extend([(now + 1, Event::Delete), (until - 1, Event::Delete)]);
                         }
@@ -237,9 +244,9 @@ mod tests {
                     events.insert((next, if is_last { step } else { Event::Keep }));
                 }
                 Event::Keep => {
-                    again = if case.keeps { marks.keep(["a"], now) } else { again };
+                    again = if case.keeps { marks.keep(["a"], Timestamp::from_millis(now)) } else { again };
                     events.insert(if !again.assets.is_empty() {
-                        (next.max(again.after), Event::Publish)
+                        (next.max(again.after.as_millis()), Event::Publish)
                     } else if !case.looks_first {
                         (next, Event::Look)
                     } else if is_there {

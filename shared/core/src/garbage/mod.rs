@@ -14,11 +14,13 @@ pub mod images;
 pub mod marks;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::Serialize;
 
 use self::hashes::{ShortHash, hash_of};
 use crate::error::{Code, Error, Result};
+use crate::timestamp::Timestamp;
 
 /// An object in the bucket for assets, or a tag of an image in the repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,8 +31,8 @@ pub struct StoredAsset {
     /// The names of the images that are kept or deleted together with this one. An object has none.
     pub related: Vec<String>,
     pub bytes: u64,
-    /// The time at which it was published, in milliseconds since 1970.
-    pub published: i64,
+    /// The time at which it was published.
+    pub published: Timestamp,
 }
 
 /// Why an asset stays or goes.
@@ -58,10 +60,10 @@ pub struct Protection<'a> {
     pub used: &'a BTreeSet<ShortHash>,
     /// Names of assets, or their beginnings. Those of images are tags.
     pub keep: &'a [String],
-    /// The age in milliseconds below which an asset is not touched.
-    pub older_than: i64,
-    /// The time before the documents were read, in milliseconds since 1970.
-    pub now: i64,
+    /// The age below which an asset is not touched.
+    pub older_than: Duration,
+    /// The time before the documents were read.
+    pub now: Timestamp,
 }
 
 impl Protection<'_> {
@@ -78,7 +80,7 @@ impl Protection<'_> {
             Some(Reason::NoHash)
         } else if names().filter_map(|name| hash_of(name)).any(|hash| self.used.contains(&hash)) {
             Some(Reason::InUse)
-        } else if self.now.saturating_sub(asset.published) < self.older_than {
+        } else if self.now.since(asset.published) < self.older_than {
             Some(Reason::Young)
         } else {
             None
@@ -113,10 +115,10 @@ pub fn count<'a>(assets: impl IntoIterator<Item = (&'a StoredAsset, Reason)>) ->
     counts
 }
 
-/// Reads an age such as `30d` or `12h`, and returns it in milliseconds.
+/// Reads an age such as `30d` or `12h`.
 ///
 /// Fails with `InvalidInput`.
-pub fn parse_age(text: &str) -> Result<i64> {
+pub fn parse_age(text: &str) -> Result<Duration> {
     crate::text::parse_duration(text).ok_or_else(|| {
         Error::new(Code::InvalidInput, format!("`{text}` is not an age"))
             .hint("give a time such as `30d`, `12h` or `2 weeks`")
@@ -128,22 +130,23 @@ mod tests {
     use super::hashes::hashes_in;
     use super::*;
 
-    const DAY: i64 = 24 * 60 * 60 * 1000;
+    const DAY: Duration = Duration::from_hours(24);
+    const NOW: Timestamp = Timestamp::from_secs(100 * 24 * 60 * 60);
 
     fn hash(digit: char) -> String {
         digit.to_string().repeat(64)
     }
 
-    fn asset(name: &str, related: &[&str], age: i64) -> StoredAsset {
+    fn asset(name: &str, related: &[&str], age: Duration) -> StoredAsset {
         let related = related.iter().map(|name| (*name).to_owned()).collect();
-        StoredAsset { name: name.to_owned(), related, bytes: 10, published: 100 * DAY - age, is_image: false }
+        StoredAsset { name: name.to_owned(), related, bytes: 10, published: NOW - age, is_image: false }
     }
 
     #[test]
     fn a17_an_asset_goes_only_if_nothing_speaks_for_it() {
         let used = hashes_in(format!("s3://b/{}.zip", hash('a')).as_bytes());
         let keep = ["v1/".to_owned(), "ccc".to_owned()];
-        let protection = Protection { used: &used, keep: &keep, older_than: 30 * DAY, now: 100 * DAY };
+        let protection = Protection { used: &used, keep: &keep, older_than: 30 * DAY, now: NOW };
         let a = hash('a');
         let b = hash('b');
         let c = hash('c');
@@ -152,9 +155,15 @@ mod tests {
             (asset(&format!("{a}.zip"), &[], 40 * DAY), Some(Reason::InUse)),
             (asset(&format!("{b}.zip"), &[], 40 * DAY), None),
             (asset(&format!("{b}.zip"), &[], 30 * DAY), None),
-            (asset(&format!("{b}.zip"), &[], 30 * DAY - 1), Some(Reason::Young)),
+            (asset(&format!("{b}.zip"), &[], 30 * DAY - Duration::from_millis(1)), Some(Reason::Young)),
             // The clock of S3 may be ahead.
-            (asset(&format!("{b}.zip"), &[], -1), Some(Reason::Young)),
+            (
+                StoredAsset {
+                    published: NOW + Duration::from_millis(1),
+                    ..asset(&format!("{b}.zip"), &[], DAY)
+                },
+                Some(Reason::Young),
+            ),
             (asset("latest.zip", &[], 40 * DAY), Some(Reason::NoHash)),
             (asset(&format!("v1/{b}.zip"), &[], 40 * DAY), Some(Reason::Kept)),
             (asset(&format!("{c}.zip"), &[], 40 * DAY), Some(Reason::Kept)),
@@ -176,7 +185,7 @@ mod tests {
     fn ages() {
         for (text, hours) in [("30d", Some(720)), ("12h", Some(12)), ("0d", Some(0)), ("2 weeks", Some(336))]
         {
-            assert_eq!(parse_age(text).ok(), hours.map(|hours| hours * 60 * 60 * 1000), "{text}");
+            assert_eq!(parse_age(text).ok(), hours.map(Duration::from_hours), "{text}");
         }
         for text in ["", "d", "30", "-1d", "+1d", "99999999999999999d"] {
             assert_eq!(parse_age(text).unwrap_err().code(), Code::InvalidInput, "{text}");

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::forms;
+use crate::arn::Arn;
 use crate::error::Result;
 use crate::name::Region;
 
@@ -57,12 +58,12 @@ impl RollbackTriggers {
 
 /// Returns the region and the name of an alarm.
 pub fn alarm_of(arn: &str) -> Option<(Region, &str)> {
-    match arn.splitn(7, ':').collect::<Vec<_>>()[..] {
-        ["arn", _, "cloudwatch", region, _, "alarm", name] if !name.is_empty() => {
-            Some((region.parse().ok()?, name))
-        }
-        _ => None,
+    let arn = Arn::parse(arn)?;
+    let name = arn.resource.strip_prefix("alarm:")?;
+    if arn.service != "cloudwatch" || name.is_empty() {
+        return None;
     }
+    Some((arn.parsed_region()?, name))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::engine::{Engine, RecordedResource, finish, put};
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
+use crate::arn::execution_name;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
@@ -76,7 +77,7 @@ impl<'d> Deploy<'d> {
             adoption: options.adoption,
             restoration: options.restoration,
             goes_back: options.restoration.is_some() || is_published,
-            run: options.execution.rsplit(':').next().unwrap_or_default(),
+            run: execution_name(&options.execution),
         })
     }
 

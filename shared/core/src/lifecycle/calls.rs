@@ -1,6 +1,7 @@
 //! Makes the calls of steps: it lets their provider and the host carry out what the machines of [`crate::protocol::call`] ask for.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -25,8 +26,8 @@ use crate::state::{Change, ResourceState};
 
 /// How often a read is repeated if it is throttled or not answered.
 const READS: u32 = 8;
-/// The time between two polls of whether AWS has finished a resource, in milliseconds.
-const NEXT_POLL: u64 = 2000;
+/// The time between two polls of whether AWS has finished a resource.
+const NEXT_POLL: Duration = Duration::from_secs(2);
 
 /// A call while its machine runs.
 struct Running {
@@ -222,10 +223,10 @@ impl Engine<'_> {
             let mut replies = Vec::new();
             for effect in effects {
                 // Another invocation can take over a call that AWS has accepted, without sending it again.
-                if let Effect::Pause { millis, jitter } = effect
+                if let Effect::Pause { duration, jitter } = effect
                     && running.journal.open.iter().all(|open| open.request_token.is_some())
                 {
-                    self.interrupt.cut_short(self.pause(millis, jitter)).await;
+                    self.interrupt.cut_short(self.pause(duration, jitter)).await;
                     if self.interrupt.has_come() {
                         self.open.borrow_mut().append(&mut running.journal.open);
                         return Ok(End::Unfinished);
@@ -281,7 +282,7 @@ impl Engine<'_> {
                 return Ok(Reply::Is(end.is_some()));
             }
             Effect::Append(entries) => self.store(entries, running).await?,
-            Effect::Pause { millis, jitter } => self.pause(millis, jitter).await,
+            Effect::Pause { duration, jitter } => self.pause(duration, jitter).await,
             Effect::WaitForTurn { type_name } => self.host.wait_for_turn(running.provider, &type_name).await,
             Effect::Warn { logical_id, error, .. } => self.log.warn(&logical_id, error.message().to_owned()),
             _ => return Err(out_of_step()),

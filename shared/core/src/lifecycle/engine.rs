@@ -3,6 +3,7 @@
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::channel::mpsc::UnboundedSender;
 use futures::lock::{Mutex, OwnedMutexGuard};
@@ -20,14 +21,15 @@ use crate::provider::{self, Open, Routing};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::state::{Change, Record, ResourceState};
+use crate::timestamp::Timestamp;
 
 /// What stays the same during an invocation.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub budget: TimeBudget,
     pub routing: Routing,
-    /// How long it takes until all services know a changed role or policy, in milliseconds (requirement P25).
-    pub permission_delay: i64,
+    /// How long it takes until all services know a changed role or policy (requirement P25).
+    pub permission_delay: Duration,
 }
 
 /// Carries out the steps of one invocation on one stack.
@@ -40,9 +42,9 @@ pub struct Engine<'h> {
     pub(super) open: RefCell<Vec<Open>>,
     pub(super) intents: Cell<u64>,
     /// See [`TimeBudget::in_use_until`].
-    pub(super) in_use_until: Cell<i64>,
-    /// When this run has last changed a role or policy, in milliseconds since 1970.
-    pub(super) permissions_changed: Cell<i64>,
+    pub(super) in_use_until: Cell<Timestamp>,
+    /// When this run has last changed a role or policy.
+    pub(super) permissions_changed: Cell<Timestamp>,
     /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
     pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
     /// The steps for which a failed apply does not wait, because its rollback can begin without them.
@@ -134,9 +136,9 @@ impl<'h> Engine<'h> {
             interrupt: Interrupt::new(),
             open: RefCell::new(found.open.clone()),
             intents: Cell::new(found.intents),
-            in_use_until: Cell::new(0),
+            in_use_until: Cell::new(Timestamp::EPOCH),
             // An earlier invocation may have changed some just now.
-            permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { 0 }),
+            permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { Timestamp::EPOCH }),
             usable: RefCell::default(),
             dispensable: RefCell::default(),
             refused_patches: RefCell::default(),
@@ -213,9 +215,9 @@ impl<'h> Engine<'h> {
     }
 
     /// Waits, but not past the end of the time budget.
-    pub(super) async fn pause(&self, millis: u64, jitter: bool) {
-        let left = u64::try_from(self.settings.budget.ends - self.host.now()).unwrap_or(0);
-        self.host.sleep(millis.min(left), jitter && millis <= left).await;
+    pub(super) async fn pause(&self, duration: Duration, jitter: bool) {
+        let left = self.settings.budget.ends.since(self.host.now());
+        self.host.sleep(duration.min(left), jitter && duration <= left).await;
     }
 
     /// Stores changes of the record that need no call.

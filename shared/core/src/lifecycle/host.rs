@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::{Map, Value};
 
@@ -18,6 +19,7 @@ use crate::secrets::comparison::{Comparison, UndecidedValue};
 use crate::state::{Record, ResourceState};
 use crate::template::Lookups;
 use crate::template::macros::Confirmation;
+use crate::timestamp::Timestamp;
 use crate::value::Node;
 
 /// Something for which the lifecycle waits.
@@ -34,14 +36,14 @@ pub enum Reach {
 
 /// The clock, the journal, the secrets and the other stacks of one invocation.
 pub trait Host {
-    /// Returns the time in milliseconds since 1970.
-    fn now(&self) -> i64;
+    /// Returns the time.
+    fn now(&self) -> Timestamp;
 
     /// Waits. With `jitter`, it waits for a random part of the time.
-    fn sleep(&self, millis: u64, jitter: bool) -> Pending<'_, ()>;
+    fn sleep(&self, duration: Duration, jitter: bool) -> Pending<'_, ()>;
 
-    /// Returns when the run has taken its lock, in milliseconds since 1970.
-    fn locked_since(&self) -> Pending<'_, Result<i64>>;
+    /// Returns when the run has taken its lock.
+    fn locked_since(&self) -> Pending<'_, Result<Timestamp>>;
 
     /// Returns the record of the stack, with all changes of the journal.
     fn record(&self) -> &RefCell<Record>;

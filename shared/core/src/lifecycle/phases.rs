@@ -1,6 +1,7 @@
 //! The work of one invocation: to apply a plan and undo it if it fails, or to delete.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -25,9 +26,9 @@ use crate::state::tree::{parts, unfinished_resources};
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{StackTree, exported_resources};
 
-/// How long after the beginning of a run its deletes are repeated while AWS has not freed a resource, in milliseconds. Lambda
+/// How long after the beginning of a run its deletes are repeated while AWS has not freed a resource. Lambda
 /// deletes network interfaces within 20 minutes (AWS knowledge center, "How do I delete a VPC that is attached to a Lambda function").
-const DELETE_RETRY_TIMEOUT: i64 = 45 * 60 * 1000;
+const DELETE_RETRY_TIMEOUT: Duration = Duration::from_mins(45);
 
 /// How an invocation ended. `deletes` is the number of steps of the clean-up, or 0 until it is known.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use super::engine::Engine;
 use crate::run::reports::progress::Progress;
 use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
 use crate::schedule::Schedule;
+use crate::timestamp::{Timestamp, millis};
 
 /// What the steps of an invocation have done, and what they do now.
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub struct StepLog {
     /// What these steps are to do, by their ids.
     planned: RefCell<BTreeMap<String, PlannedStep>>,
     /// When the steps running have started, by their ids.
-    running: RefCell<BTreeMap<String, i64>>,
+    running: RefCell<BTreeMap<String, Timestamp>>,
     /// What people should know about the steps, by logical id.
     warnings: RefCell<BTreeMap<String, String>>,
 }
@@ -63,8 +64,8 @@ impl StepLog {
             operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Recover),
             type_name: type_name.or(planned.map(|step| step.type_name)),
             physical_id: state.as_ref().map(|state| state.physical_id().to_owned()).or(retained),
-            started,
-            milliseconds: now - started,
+            started: started.as_millis(),
+            milliseconds: millis(now.since(started)),
             waited_for: self.schedule.borrow().waited_for(id).map(|id| logical_id(id).to_owned()),
             warning: self.warnings.borrow_mut().remove(logical_id(id)),
         };

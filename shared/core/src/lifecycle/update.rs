@@ -1,5 +1,7 @@
 //! Updates resources in place, and keeps what others have added to them.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::create::superseded;
@@ -17,8 +19,8 @@ use crate::state::{Change, ResourceState};
 use crate::value::GeneratedSecret;
 use crate::{plan, schema};
 
-/// The time between two looks at the indexes of a table, in milliseconds.
-const INDEX_POLL: u64 = 2000;
+/// The time between two looks at the indexes of a table.
+const INDEX_POLL: Duration = Duration::from_secs(2);
 
 impl Target<'_> {
     /// Returns the way through several updates, if a property changes that may need them.
@@ -252,8 +254,8 @@ impl Engine<'_> {
 
     /// Waits until all of AWS knows the roles and policies that this run has changed.
     pub(super) async fn wait_for_permissions(&self) {
-        let left = self.permissions_changed.get() + self.settings.permission_delay - self.host.now();
-        self.pause(u64::try_from(left).unwrap_or(0), false).await;
+        let visible_at = self.permissions_changed.get() + self.settings.permission_delay;
+        self.pause(visible_at.since(self.host.now()), false).await;
     }
 
     /// Asks the handler of a custom resource to create it, or to update it if there is a resource state `before`.

@@ -90,6 +90,7 @@ use crate::references::imported::Imported;
 use crate::references::proxy::ProxyPlan;
 use crate::state::{PendingDelete, Provenances, Record, ResourceState, RetiredExports};
 use crate::template::{BoundParameters, ChangeLikelihood, DeletionPolicy, LookupResults};
+use crate::timestamp::Timestamp;
 
 /// What [`Step::why`] says of a replacement that the input has asked for.
 const FORCED: &str = "--recreate";
@@ -267,8 +268,8 @@ pub struct Plan {
     pub awaits_dependents: bool,
     /// If later stacks start early, the outputs and exports that they want as soon as possible (requirement P37).
     pub offers: Option<BTreeSet<String>>,
-    /// If the stack has started early, when its turn has come, in milliseconds since 1970.
-    pub early_until: Option<i64>,
+    /// If the stack has started early, when its turn has come.
+    pub early_until: Option<Timestamp>,
     pub warnings: Vec<String>,
 }
 

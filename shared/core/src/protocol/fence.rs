@@ -8,27 +8,30 @@
 //! A fence lasts only for some seconds. An invocation that works longer renews it again and again, and stops if
 //! it cannot (requirement L16). See `docs/internals/decisions/leases-of-seconds.md`.
 
+use std::time::Duration;
+
 use super::journal::{Entry, Journal};
 use super::lock::{Hold, Unlock};
 use super::step::{Effect, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::text::format_time;
+use crate::timestamp::Timestamp;
 
 /// How often a write is tried if other writers are faster.
 const TRIES: u32 = 8;
 
 /// The time that is added to the end of a fence because clocks differ (requirement L9) and calls may still be on their
-/// way, in milliseconds.
-const CLOCK_SKEW: i64 = 1000;
+/// way.
+const CLOCK_SKEW: Duration = Duration::from_secs(1);
 
-/// How long a fence lasts after it was stored or renewed, in milliseconds. Whoever comes after an invocation that
+/// How long a fence lasts after it was stored or renewed. Whoever comes after an invocation that
 /// has died waits this long.
-const FENCE_DURATION: i64 = 6000;
+const FENCE_DURATION: Duration = Duration::from_secs(6);
 
-/// How long after that an invocation running renews its fence, in milliseconds. The rest of the time is for a
+/// How long after that an invocation running renews its fence. The rest of the time is for a
 /// bucket that answers slowly.
-const RENEWED_AFTER: i64 = 2000;
+const RENEWED_AFTER: Duration = Duration::from_secs(2);
 
 /// The right of one invocation to work on a stack: the lock of its run, and its own fence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,11 +43,10 @@ pub struct Lease {
     pub nonce: String,
     /// The random id of the invocation.
     pub invocation: String,
-    /// The time by which Lambda has surely ended the invocation, in milliseconds since 1970.
-    pub deadline: i64,
-    /// The time until which the invocation can wait for others and still do its own work, in milliseconds
-    /// since 1970.
-    pub wait_until: i64,
+    /// The time by which Lambda has surely ended the invocation.
+    pub deadline: Timestamp,
+    /// The time until which the invocation can wait for others and still do its own work.
+    pub wait_until: Timestamp,
     /// The `AWS::StackId` of a stack that has none on record yet. It is empty if the invocation does not know
     /// it.
     pub stack_id: String,
@@ -59,8 +61,8 @@ pub struct Entered {
     pub now: Journal,
     /// The number of the next object in the journal.
     pub next: u64,
-    /// When the fence of the invocation ends unless it is renewed, in milliseconds since 1970.
-    pub until: i64,
+    /// When the fence of the invocation ends unless it is renewed.
+    pub until: Timestamp,
     /// Whether the lock was renewed, because a third of its life had passed.
     pub renewed: bool,
     /// Whether the records were read. If not, whoever needs them reads them again, and learns what is wrong.
@@ -90,10 +92,10 @@ enum Entering {
     Holding(Hold),
     Reading,
     /// The journal as it was read, the end of the fence that is being stored, and that of the last fence of others.
-    Fencing(Journal, i64, Option<i64>),
+    Fencing(Journal, Timestamp, Option<Timestamp>),
     Waiting(Entered),
     /// The wait is over, and the fence is renewed until this time.
-    Renewing(Entered, i64),
+    Renewing(Entered, Timestamp),
     /// The records are read together with the second read of the lock.
     ReadingLockAgain(Entered, Hold),
     HoldingOn(Entered, Hold),
@@ -115,7 +117,7 @@ impl Enter {
         Next::go(Self { doing, ..self }, effect)
     }
 
-    fn read_lock(mut self, now: i64) -> Next<Self> {
+    fn read_lock(mut self, now: Timestamp) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 self.doing = Entering::ReadingLock(hold);
@@ -126,7 +128,7 @@ impl Enter {
     }
 
     /// Uses the journal that was read if one read has confirmed the lock. Otherwise the journal is read again afterwards.
-    fn lock_read(self, now: i64, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+    fn lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         match (replies.next(), hold.step(now, replies.collect())) {
             (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.fence(now, journal),
@@ -144,15 +146,15 @@ impl Enter {
         self.on(Entering::Reading, Effect::ReadJournal)
     }
 
-    fn fence(self, now: i64, journal: Journal) -> Next<Self> {
-        let busy = journal.busy_until(&self.lease.invocation).filter(|until| until + CLOCK_SKEW > now);
+    fn fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
+        let busy = journal.busy_until(&self.lease.invocation).filter(|until| *until + CLOCK_SKEW > now);
         let until = if busy.is_some() { now } else { self.lease.lasts_from(now) };
         let fence = self.lease.fence(&journal, until);
         let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
         self.on(Entering::Fencing(journal, until, busy), write)
     }
 
-    fn fenced(self, now: i64, found: Journal, until: i64, busy: Option<i64>) -> Next<Self> {
+    fn fenced(self, now: Timestamp, found: Journal, until: Timestamp, busy: Option<Timestamp>) -> Next<Self> {
         let next = found.next + 1;
         // The fence just stored counts too: the first fence has the id of the stack, which a checkpoint has
         // to keep.
@@ -171,7 +173,7 @@ impl Enter {
 
     /// Renews the fence after the wait. If others have written to the journal in the meantime, this fails, and the invocation
     /// begins anew.
-    fn renew(self, now: i64, entered: Entered) -> Next<Self> {
+    fn renew(self, now: Timestamp, entered: Entered) -> Next<Self> {
         let (renewal, until) = self.lease.renew(now);
         let write = Effect::WriteJournal { number: entered.next, entries: vec![renewal] };
         self.on(Entering::Renewing(entered, until), write)
@@ -188,7 +190,7 @@ impl Enter {
     /// over, finished and removed the journal. From now on, others find the fence.
     ///
     /// The records need not wait for that check. If the run still holds the lock, it has held it all the time.
-    fn recheck_lock(mut self, now: i64, entered: Entered) -> Next<Self> {
+    fn recheck_lock(mut self, now: Timestamp, entered: Entered) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 let read = Effect::ReadRecords(Box::new(entered.found.clone()));
@@ -199,7 +201,7 @@ impl Enter {
         }
     }
 
-    fn read_again(self, now: i64, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+    fn read_again(self, now: Timestamp, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         let has_records = replies.next() == Some(Reply::Done);
         self.rechecking_lock(hold.step(now, replies.collect()), Entered { has_records, ..entered })
@@ -240,7 +242,7 @@ impl Lease {
         Hold::new(self.key.clone(), self.execution.clone(), self.nonce.clone())
     }
 
-    fn fence(&self, journal: &Journal, until: i64) -> Entry {
+    fn fence(&self, journal: &Journal, until: Timestamp) -> Entry {
         Entry::Fence {
             invocation: self.invocation.clone(),
             execution: self.execution.clone(),
@@ -250,20 +252,20 @@ impl Lease {
     }
 
     /// Returns when a fence ends that is stored or renewed at a time.
-    fn lasts_from(&self, now: i64) -> i64 {
+    fn lasts_from(&self, now: Timestamp) -> Timestamp {
         self.deadline.min(now + FENCE_DURATION)
     }
 
     /// Returns the entry that renews the fence, and when the fence then ends.
-    pub fn renew(&self, now: i64) -> (Entry, i64) {
+    pub fn renew(&self, now: Timestamp) -> (Entry, Timestamp) {
         let deadline = self.lasts_from(now);
         (Entry::Renewal { invocation: self.invocation.clone(), deadline }, deadline)
     }
 
     /// Returns when a fence that ends at a time has to be renewed. One that lasts until the invocation ends anyway
     /// is not renewed.
-    pub fn renewal_due(&self, until: i64) -> i64 {
-        if until >= self.deadline { i64::MAX } else { until - FENCE_DURATION + RENEWED_AFTER }
+    pub fn renewal_due(&self, until: Timestamp) -> Timestamp {
+        if until >= self.deadline { Timestamp::MAX } else { until - FENCE_DURATION + RENEWED_AFTER }
     }
 
     /// Returns the error of an invocation whose fence has ended before it was renewed.
@@ -276,7 +278,7 @@ impl Lease {
     }
 
     /// Returns the error of an invocation that would have to wait for another one longer than it can.
-    fn alive(&self, deadline: i64) -> Error {
+    fn alive(&self, deadline: Timestamp) -> Error {
         let key = &self.key;
         let until = format_time(deadline);
         still_alive(format!("an earlier invocation may still be working on {key} until {until}"))
@@ -292,7 +294,7 @@ fn still_alive(message: String) -> Error {
 impl Machine for Enter {
     type Output = Entered;
 
-    fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let doing = self.doing.clone();
         match doing {
             Entering::Starting { hold: true } => return self.read_lock(now),
@@ -375,7 +377,7 @@ impl Append {
 impl Machine for Append {
     type Output = ();
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.doing.clone() {
             Appending::Starting => {
                 self.doing = Appending::Writing;
@@ -418,7 +420,7 @@ enum FencingOff {
 }
 
 impl FenceOff {
-    pub fn new(key: RecordKey, invocation: String, deadline: i64, ours: bool) -> Self {
+    pub fn new(key: RecordKey, invocation: String, deadline: Timestamp, ours: bool) -> Self {
         let entries = vec![
             Entry::Fence {
                 invocation: invocation.clone(),
@@ -447,7 +449,7 @@ impl FenceOff {
 impl Machine for FenceOff {
     type Output = ();
 
-    fn step(mut self, _now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(mut self, _now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == FencingOff::Starting {
             return self.list();
         }
@@ -539,7 +541,7 @@ impl TakeOver {
 impl Machine for TakeOver {
     type Output = Entered;
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.doing.clone() {
             TakingOver::Entering(enter) => self.entering(enter.step(now, replies)),
             TakingOver::Reading(entered) => match only(replies) {
@@ -598,17 +600,17 @@ impl Close {
         Self { lease, journal, doing: Closing::Starting }
     }
 
-    fn start_unlock(&self, now: i64) -> Next<Unlock> {
+    fn start_unlock(&self, now: Timestamp) -> Next<Unlock> {
         let Lease { key, execution, nonce, .. } = self.lease.clone();
         Unlock::new(key, execution, nonce).step(now, Vec::new())
     }
 
-    fn unlock(self, now: i64) -> Next<Self> {
+    fn unlock(self, now: Timestamp) -> Next<Self> {
         let next = self.start_unlock(now);
         self.unlocking(next)
     }
 
-    fn remove(mut self, now: i64) -> Next<Self> {
+    fn remove(mut self, now: Timestamp) -> Next<Self> {
         let Next::Go(unlock, read_lock) = self.start_unlock(now) else {
             return Next::failed(out_of_step());
         };
@@ -625,7 +627,7 @@ impl Close {
         }
     }
 
-    fn appending(self, now: i64, next: Next<Append>) -> Next<Self> {
+    fn appending(self, now: Timestamp, next: Next<Append>) -> Next<Self> {
         match next {
             Next::Go(append, effects) => {
                 Next::Go(Self { doing: Closing::Appending(append), ..self }, effects)
@@ -639,7 +641,7 @@ impl Close {
 impl Machine for Close {
     type Output = ();
 
-    fn step(self, now: i64, mut replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, now: Timestamp, mut replies: Vec<Reply>) -> Next<Self> {
         match self.doing.clone() {
             Closing::Starting => match self.journal.clone() {
                 JournalRemainder::Nothing => self.remove(now),

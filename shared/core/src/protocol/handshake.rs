@@ -16,6 +16,7 @@ use crate::references::imported::ImportSource;
 use crate::references::readers::{check_source_lock, recheck_source};
 use crate::references::removed::RemovedResources;
 use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
+use crate::timestamp::Timestamp;
 
 /// What a stack of the run is about to do that concerns other stacks.
 #[derive(Clone, Debug, PartialEq)]
@@ -109,7 +110,7 @@ impl Handshake {
         Self { parts, inside, dropped, written: Vec::new(), doing: Doing::Starting }
     }
 
-    fn on(mut self, doing: Doing, effects: Vec<Effect>, now: i64) -> Next<Self> {
+    fn on(mut self, doing: Doing, effects: Vec<Effect>, now: Timestamp) -> Next<Self> {
         self.doing = doing;
         if effects.is_empty() {
             return self.step(now, Vec::new());
@@ -117,7 +118,7 @@ impl Handshake {
         Next::Go(self, effects)
     }
 
-    fn write(self, now: i64) -> Next<Self> {
+    fn write(self, now: Timestamp) -> Next<Self> {
         let save = |part: &StackIntent| Effect::Save { key: part.key.clone(), draft: Draft::Intent };
         let effects = self.parts.iter().map(save).collect();
         self.on(Doing::Writing, effects, now)
@@ -125,7 +126,7 @@ impl Handshake {
 
     /// Removes withdrawn exports from the index before the scan, so that no consumer still finds their values
     /// there.
-    fn index(mut self, replies: &[Reply], now: i64) -> Next<Self> {
+    fn index(mut self, replies: &[Reply], now: Timestamp) -> Next<Self> {
         let mut effects = Vec::new();
         for (part, reply) in self.parts.iter().zip(replies) {
             match reply {
@@ -151,7 +152,7 @@ impl Handshake {
 
     /// Reads the lock of each producer before its record. Other tools do not write their intent into the
     /// record, so only the lock shows that one of them destroys the stack.
-    fn check_locks(self, now: i64) -> Next<Self> {
+    fn check_locks(self, now: Timestamp) -> Next<Self> {
         let effects = self.sources().map(|source| Effect::ReadLock(lock_of(&source.key))).collect();
         self.on(Doing::CheckingLocks, effects, now)
     }
@@ -170,7 +171,7 @@ impl Handshake {
         Ok(())
     }
 
-    fn check_records(self, now: i64) -> Next<Self> {
+    fn check_records(self, now: Timestamp) -> Next<Self> {
         let read = |source: &ImportSource| Effect::ReadRecord {
             key: source.key.clone(),
             unless: source.etag.clone(),
@@ -197,7 +198,7 @@ impl Handshake {
         Ok(())
     }
 
-    fn check_owners(self, now: i64) -> Next<Self> {
+    fn check_owners(self, now: Timestamp) -> Next<Self> {
         let claims = self.parts.iter().flat_map(|part| &part.claims).filter(|(_, names)| !names.is_empty());
         let check = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
             own: own.clone(),
@@ -208,7 +209,7 @@ impl Handshake {
         self.on(Doing::CheckingOwners, effects, now)
     }
 
-    fn scan(self, now: i64) -> Next<Self> {
+    fn scan(self, now: Timestamp) -> Next<Self> {
         let mut queries = Vec::new();
         let mut effects = Vec::new();
         for (at, part) in self.parts.iter().enumerate() {
@@ -305,7 +306,7 @@ impl Handshake {
 
     /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable
     /// error keeps its intent, because it is tried again as a whole.
-    fn take_back(self, error: Error, now: i64) -> Next<Self> {
+    fn take_back(self, error: Error, now: Timestamp) -> Next<Self> {
         let is_destroyed = |part: &StackIntent| matches!(part.takes, ExportLoss::All | ExportLoss::Nothing);
         if error.kind() == Kind::Retryable && self.parts.iter().all(is_destroyed) {
             return Next::failed(error);
@@ -315,7 +316,7 @@ impl Handshake {
         self.on(Doing::TakingBack(error), effects, now)
     }
 
-    fn index_back(self, error: Error, replies: &[Reply], now: i64) -> Next<Self> {
+    fn index_back(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
         if let Err(failed) = worst(replies) {
             return Next::failed(failed);
         }
@@ -337,7 +338,7 @@ fn worst(replies: &[Reply]) -> Result<()> {
 impl Machine for Handshake {
     type Output = Vec<HandshakeResult>;
 
-    fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let seen = match self.doing.clone() {
             Doing::Starting => return self.write(now),
             Doing::Writing => return self.index(&replies, now),

@@ -8,6 +8,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,6 +20,7 @@ use crate::provider::{Intent, Open};
 use crate::schema;
 use crate::services::Operation;
 use crate::state::{Change, Record, tree};
+use crate::timestamp::Timestamp;
 
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -63,7 +65,7 @@ pub enum Entry {
         #[serde(rename = "fence")]
         invocation: String,
         execution: String,
-        deadline: i64,
+        deadline: Timestamp,
         stack_id: String,
     },
     /// The invocation is still running, so its fence lasts until this `deadline`.
@@ -71,7 +73,7 @@ pub enum Entry {
     Renewal {
         #[serde(rename = "renewal")]
         invocation: String,
-        deadline: i64,
+        deadline: Timestamp,
     },
     #[serde(untagged)]
     End {
@@ -145,7 +147,7 @@ pub struct Journal {
     /// The changes to be replayed onto the record, in order.
     pub changes: Vec<Change>,
     /// The fences without an end, as (invocation, deadline).
-    pub fences: Vec<(String, i64)>,
+    pub fences: Vec<(String, Timestamp)>,
     /// The `AWS::StackId` in the first fence that has one. The record may not have it yet.
     pub stack_id: Option<String>,
     pub undo: Option<UndoneRun>,
@@ -260,14 +262,14 @@ impl Journal {
     }
 
     /// Returns the latest deadline of invocations other than `own` that may still be running.
-    pub fn busy_until(&self, own: &str) -> Option<i64> {
+    pub fn busy_until(&self, own: &str) -> Option<Timestamp> {
         self.fences.iter().filter(|(invocation, _)| invocation != own).map(|(_, deadline)| *deadline).max()
     }
 }
 
-/// How long a call is repeated under its client token, in milliseconds. Cloud Control forgets the token after
+/// How long a call is repeated under its client token. Cloud Control forgets the token after
 /// 36 hours, and one hour is kept for clocks that differ.
-pub const TOKEN_LIFE: i64 = 35 * 60 * 60 * 1000;
+pub const TOKEN_LIFE: Duration = Duration::from_hours(35);
 
 /// What to do about a call without an outcome.
 #[derive(Clone, Debug, PartialEq)]
@@ -286,14 +288,14 @@ pub enum RecoveryStep {
 }
 
 /// Decides how to recover an open call (requirements P1, P10).
-pub fn next_recovery_step(open: &Open, now: i64) -> RecoveryStep {
+pub fn next_recovery_step(open: &Open, now: Timestamp) -> RecoveryStep {
     match &open.request_token {
         Some(request_token) => RecoveryStep::Poll { request_token: request_token.clone() },
         // The handler of a custom resource is asked again under the same id, unless it has answered. Nobody
         // else knows the outcome.
         None if schema::is_custom(&open.intent.type_name) => RecoveryStep::SendAgain,
         None if open.intent.operation == Operation::Delete => RecoveryStep::FindRequest,
-        None if now - open.intent.at < TOKEN_LIFE => RecoveryStep::SendAgain,
+        None if now.since(open.intent.at) < TOKEN_LIFE => RecoveryStep::SendAgain,
         None if is_repeated_by_name(&open.intent) => RecoveryStep::SendAgain,
         None => RecoveryStep::Inspect,
     }
@@ -350,7 +352,7 @@ pub(crate) mod tests {
             denies_replacement: false,
             has_fallback: false,
             client_token: "t".into(),
-            at: 1000,
+            at: Timestamp::from_millis(1000),
         }
     }
 
@@ -364,10 +366,10 @@ pub(crate) mod tests {
             Entry::Fence {
                 invocation: "i1".into(),
                 execution: "e".into(),
-                deadline: 9,
+                deadline: Timestamp::from_millis(9),
                 stack_id: "s".into(),
             },
-            Entry::Renewal { invocation: "i1".into(), deadline: 12 },
+            Entry::Renewal { invocation: "i1".into(), deadline: Timestamp::from_millis(12) },
             Entry::Intent(intent("1", Operation::Create)),
             Entry::Accepted { id: "1".into(), request_token: "r".into(), identifier: Some("q".into()) },
             Entry::Outcome { id: "1".into(), outcome: Outcome::Done { identifier: "q".into() } },
@@ -411,10 +413,10 @@ pub(crate) mod tests {
         assert_eq!(journal.changes.len(), 5);
 
         let fence = read(&[(0, to_bytes(&all[..1]))]).unwrap();
-        assert_eq!(fence.busy_until("i2"), Some(9));
+        assert_eq!(fence.busy_until("i2"), Some(Timestamp::from_millis(9)));
         let cut = read(&[(0, to_bytes(&all[..4]))]).unwrap();
         assert_eq!(cut.busy_until("i1"), None);
-        assert_eq!(cut.busy_until("i2"), Some(12));
+        assert_eq!(cut.busy_until("i2"), Some(Timestamp::from_millis(12)));
         assert_eq!(cut.open[0].request_token.as_deref(), Some("r"));
         assert_eq!(cut.open[0].identifier.as_deref(), Some("q"));
     }
@@ -447,7 +449,7 @@ pub(crate) mod tests {
         let fence = |invocation: &str, stack_id: &str| Entry::Fence {
             invocation: invocation.into(),
             execution: "e".into(),
-            deadline: 9,
+            deadline: Timestamp::from_millis(9),
             stack_id: stack_id.into(),
         };
         let mut journal = Journal::default();
@@ -477,7 +479,7 @@ pub(crate) mod tests {
         let fence = Entry::Fence {
             invocation: "i".into(),
             execution: "e".into(),
-            deadline: 9,
+            deadline: Timestamp::from_millis(9),
             stack_id: "id".into(),
         };
         let change = |id: &str| Entry::Change(Change::Remove { logical_id: id.into() });
@@ -502,19 +504,37 @@ pub(crate) mod tests {
             identifier: None,
         };
         let poll = RecoveryStep::Poll { request_token: "r".into() };
-        assert_eq!(next_recovery_step(&open(Operation::Create, Some("r")), i64::MAX), poll);
-        assert_eq!(next_recovery_step(&open(Operation::Delete, Some("r")), 2000), poll);
-        assert_eq!(next_recovery_step(&open(Operation::Create, None), 2000), RecoveryStep::SendAgain);
-        assert_eq!(next_recovery_step(&open(Operation::Update, None), 2000), RecoveryStep::SendAgain);
-        assert_eq!(next_recovery_step(&open(Operation::Delete, None), 2000), RecoveryStep::FindRequest);
         assert_eq!(
-            next_recovery_step(&open(Operation::Create, None), 1000 + TOKEN_LIFE),
+            next_recovery_step(&open(Operation::Create, Some("r")), Timestamp::from_millis(i64::MAX)),
+            poll
+        );
+        assert_eq!(
+            next_recovery_step(&open(Operation::Delete, Some("r")), Timestamp::from_millis(2000)),
+            poll
+        );
+        assert_eq!(
+            next_recovery_step(&open(Operation::Create, None), Timestamp::from_millis(2000)),
+            RecoveryStep::SendAgain
+        );
+        assert_eq!(
+            next_recovery_step(&open(Operation::Update, None), Timestamp::from_millis(2000)),
+            RecoveryStep::SendAgain
+        );
+        assert_eq!(
+            next_recovery_step(&open(Operation::Delete, None), Timestamp::from_millis(2000)),
+            RecoveryStep::FindRequest
+        );
+        assert_eq!(
+            next_recovery_step(&open(Operation::Create, None), Timestamp::from_secs(1) + TOKEN_LIFE),
             RecoveryStep::Inspect
         );
         let mut direct = open(Operation::Create, None);
         direct.intent.provider = Some(ProviderKind::Service);
         direct.intent.type_name = "AWS::SQS::Queue".into();
-        assert_eq!(next_recovery_step(&direct, 1000 + TOKEN_LIFE), RecoveryStep::SendAgain);
+        assert_eq!(
+            next_recovery_step(&direct, Timestamp::from_secs(1) + TOKEN_LIFE),
+            RecoveryStep::SendAgain
+        );
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::step::{Effect, FoundLock, Machine, Next, Reply, only, out_of_step};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::state::lock::{Decision, Liveness, Lock, LockOwner, decide, is_given_up};
+use crate::timestamp::Timestamp;
 
 /// How often a lock that keeps changing hands is read.
 const MAX_READS: u32 = 8;
@@ -71,7 +72,7 @@ impl Acquire {
         Next::End(Ok(Taken { nonce: self.owner.nonce, over }))
     }
 
-    fn decide(self, now: i64, found: Option<FoundLock>) -> Next<Self> {
+    fn decide(self, now: Timestamp, found: Option<FoundLock>) -> Next<Self> {
         let (lock, etag) = match found {
             Some(FoundLock { lock: Ok(lock), etag }) => (Some(lock), etag),
             Some(FoundLock { lock: Err(error), .. }) => return Next::failed(error),
@@ -94,7 +95,7 @@ impl Acquire {
 impl Machine for Acquire {
     type Output = Taken;
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Acquiring::Starting {
             // Most stacks are not locked, and this write fails if one is.
             let create = Effect::CreateLock(Lock::new(&self.owner, now));
@@ -180,7 +181,7 @@ impl Hold {
 impl Machine for Hold {
     type Output = bool;
 
-    fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Holding::Starting {
             return self.read_lock();
         }
@@ -245,7 +246,7 @@ impl Unlock {
 impl Machine for Unlock {
     type Output = ();
 
-    fn step(self, _now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, _now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == Unlocking::Starting {
             return self.read_lock();
         }
@@ -286,7 +287,7 @@ pub struct ForceUnlock {
     key: RecordKey,
     /// The id of the invocation that breaks the lock. Its fence contains the id and the deadline.
     invocation: String,
-    deadline: i64,
+    deadline: Timestamp,
     found: Option<FoundLock>,
     doing: ForceUnlocking,
 }
@@ -302,7 +303,7 @@ enum ForceUnlocking {
 }
 
 impl ForceUnlock {
-    pub fn new(key: RecordKey, invocation: String, deadline: i64) -> Self {
+    pub fn new(key: RecordKey, invocation: String, deadline: Timestamp) -> Self {
         Self { key, invocation, deadline, found: None, doing: ForceUnlocking::Starting }
     }
 
@@ -318,7 +319,7 @@ impl ForceUnlock {
 
     /// Stores a fence. A writer that still takes the lock for its own then fails at its next entry in the
     /// journal.
-    fn fence(self, now: i64) -> Next<Self> {
+    fn fence(self, now: Timestamp) -> Next<Self> {
         let ours = self.lock().is_some_and(|lock| lock.execution().is_some());
         let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, ours);
         self.fencing(fence.step(now, Vec::new()))
@@ -343,7 +344,7 @@ impl ForceUnlock {
 impl Machine for ForceUnlock {
     type Output = Option<Broken>;
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.doing == ForceUnlocking::Starting {
             let read_lock = Effect::ReadLock(self.key.clone());
             return self.on(ForceUnlocking::ReadingLock, read_lock);

@@ -140,35 +140,36 @@ pub fn pending(logical_id: &str, state: &ResourceState) -> PendingDelete {
 mod tests {
     use super::*;
     use crate::name::RecordKey;
+    use crate::timestamp::Timestamp;
     use serde_json::json;
 
     #[test]
     fn the_difference_says_what_to_undo() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
-        let resource_state = |id: &str, n: i64| {
+        let resource_state = |id: &str, n: Timestamp| {
             let mut state = ResourceState::new("AWS::SQS::Queue", id);
             state.set_properties(json!({ "N": n }));
             state
         };
         let mut before = Record::new(&key);
         for (logical_id, r) in [
-            ("Same", resource_state("s", 1)),
-            ("Changed", resource_state("c", 1)),
-            ("Replaced", resource_state("r1", 1)),
+            ("Same", resource_state("s", Timestamp::from_millis(1))),
+            ("Changed", resource_state("c", Timestamp::from_millis(1))),
+            ("Replaced", resource_state("r1", Timestamp::from_millis(1))),
         ] {
             before.put_resource(logical_id, r);
         }
-        let mut noted = resource_state("n", 1);
+        let mut noted = resource_state("n", Timestamp::from_millis(1));
         before.put_resource("Noted", noted.clone());
-        before.put_resource("Tried", resource_state("t", 1));
+        before.put_resource("Tried", resource_state("t", Timestamp::from_millis(1)));
         noted.set_dependencies(&["Same".into()]);
         let mut now = before.clone();
-        now.put_resource("Changed", resource_state("c", 2));
-        now.put_resource("Replaced", resource_state("r2", 2));
-        now.put_resource("New", resource_state("new", 1));
+        now.put_resource("Changed", resource_state("c", Timestamp::from_millis(2)));
+        now.put_resource("Replaced", resource_state("r2", Timestamp::from_millis(2)));
+        now.put_resource("New", resource_state("new", Timestamp::from_millis(1)));
         now.put_resource("Noted", noted);
-        let mut tried = resource_state("t", 1);
-        tried.note_failed_update(&resource_state("t", 2), "call");
+        let mut tried = resource_state("t", Timestamp::from_millis(1));
+        tried.note_failed_update(&resource_state("t", Timestamp::from_millis(2)), "call");
         now.put_resource("Tried", tried);
         let order: Vec<String> = ["Tried", "Noted", "New", "Replaced", "Changed", "Same"]
             .iter()
@@ -177,15 +178,27 @@ mod tests {
         assert_eq!(
             undo(&before, &now, &order),
             [
-                Undo::Restore { logical_id: "Tried".into(), before: resource_state("t", 1) },
-                Undo::Note { logical_id: "Noted".into(), before: resource_state("n", 1) },
-                Undo::Delete { logical_id: "New".into(), state: resource_state("new", 1) },
+                Undo::Restore {
+                    logical_id: "Tried".into(),
+                    before: resource_state("t", Timestamp::from_millis(1))
+                },
+                Undo::Note {
+                    logical_id: "Noted".into(),
+                    before: resource_state("n", Timestamp::from_millis(1))
+                },
+                Undo::Delete {
+                    logical_id: "New".into(),
+                    state: resource_state("new", Timestamp::from_millis(1))
+                },
                 Undo::Return {
                     logical_id: "Replaced".into(),
-                    before: resource_state("r1", 1),
-                    replacement: resource_state("r2", 2)
+                    before: resource_state("r1", Timestamp::from_millis(1)),
+                    replacement: resource_state("r2", Timestamp::from_millis(2))
                 },
-                Undo::Restore { logical_id: "Changed".into(), before: resource_state("c", 1) },
+                Undo::Restore {
+                    logical_id: "Changed".into(),
+                    before: resource_state("c", Timestamp::from_millis(1))
+                },
             ]
         );
         assert_eq!(undo(&before, &before, &order), []);

@@ -5,6 +5,8 @@
 //! after any effect, may report that one failed, and may let others act between two of them. The functions
 //! carry the effects out on AWS, and a model checker does so on a model of AWS, in every order.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::journal::{Entry, Journal};
@@ -17,15 +19,16 @@ use crate::references::removed::RemovedResources;
 use crate::references::scan::Scan;
 use crate::state::lock::{Liveness, Lock};
 use crate::state::{PendingDelete, Record};
+use crate::timestamp::Timestamp;
 
 /// A part of the protocol, such as taking a lock.
 pub trait Machine: Sized {
     /// What the machine returns at its end.
     type Output;
 
-    /// Takes the next step. `now` is in milliseconds since 1970. `replies` are the responses to the effects of
+    /// Takes the next step. `now` is. `replies` are the responses to the effects of
     /// the last step, in their order. The first step gets none.
-    fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self>;
+    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self>;
 }
 
 /// What a step returns.
@@ -63,8 +66,8 @@ pub enum Effect {
     RemoveEntry { number: u64 },
     /// Removes the journal for good. The response is [`Reply::Done`].
     RemoveJournal,
-    /// Waits until a time in milliseconds since 1970. The response is [`Reply::Done`].
-    Wait { until: i64 },
+    /// Waits until a time. The response is [`Reply::Done`].
+    Wait { until: Timestamp },
     /// Reads the records of the stack and of its nested stacks, and applies the changes of a journal to them.
     /// The response is [`Reply::Done`].
     ReadRecords(Box<Journal>),
@@ -96,9 +99,9 @@ pub enum Effect {
     Send(Box<Intent>),
     /// Asks for the status of a request. The response is [`Reply::ProviderResult`].
     Poll { request_token: String },
-    /// Looks for the delete of a resource among the requests since a time in milliseconds since 1970. The
+    /// Looks for the delete of a resource among the requests since a time. The
     /// response is [`Reply::Found`].
-    FindDelete { type_name: String, identifier: String, since: i64 },
+    FindDelete { type_name: String, identifier: String, since: Timestamp },
     /// Reads a resource. The response is [`Reply::Model`].
     ReadModel { type_name: String, identifier: String },
     /// Deletes what a failed create has left, if it is proven that the create has made it. The response is
@@ -106,7 +109,7 @@ pub enum Effect {
     Discard(PendingDelete),
     /// Waits for a time, but not past the end of the time budget. With `jitter` it waits for a random part of
     /// the time. The response is [`Reply::Done`].
-    Pause { millis: u64, jitter: bool },
+    Pause { duration: Duration, jitter: bool },
     /// Asks for the number of the next intent, which is unique within the journal. The response is
     /// [`Reply::Number`].
     Number,

@@ -6,6 +6,7 @@
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use crate::arn::Arn;
 use crate::error::{Code, Error, Result};
 use crate::secrets::attribute_store::is_kept;
 use crate::state::ResourceState;
@@ -71,8 +72,7 @@ pub fn timeout(properties: &Value) -> Result<u64> {
 /// Returns `InvalidTemplate` if it is missing or not the ARN of a Lambda function or an SNS topic.
 pub fn service_token(properties: &Value) -> Result<&str> {
     let token = properties.get("ServiceToken").and_then(Value::as_str).unwrap_or_default();
-    let service = token.split(':').nth(2).unwrap_or_default();
-    if token.starts_with("arn:") && matches!(service, "lambda" | "sns") {
+    if Arn::parse(token).is_some_and(|arn| matches!(arn.service, "lambda" | "sns")) {
         return Ok(token);
     }
     let message = if token.is_empty() {

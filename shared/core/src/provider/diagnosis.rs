@@ -3,14 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use indexmap::{IndexMap, IndexSet};
 use regex_lite::Regex;
 use serde_json::{Value, json};
 
 use super::{Intent, Progress, Status};
+use crate::arn::Arn;
 use crate::name::Region;
 use crate::text::clipped;
+use crate::timestamp::Timestamp;
 
 use crate::resource_types::{ECS_SERVICE, Service};
 use crate::services::{Operation, ServiceRequest};
@@ -23,8 +26,8 @@ const LONGEST: usize = 240;
 const TRIES: u32 = 5;
 /// The most pages of a log that are read.
 const PAGES: usize = 4;
-/// The margin for clocks that differ, in milliseconds.
-const CLOCK_SKEW: i64 = 1000;
+/// The margin for clocks that differ.
+const CLOCK_SKEW: Duration = Duration::from_secs(1);
 
 /// Signed addresses, credentials of HTTP, values that are called secrets, and responses that a handler calls confidential.
 static SENSITIVE: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -83,17 +86,16 @@ fn last_lines(text: &str) -> Vec<String> {
 
 async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Option<String> {
     let mut function = intent.body["ResourceProperties"]["ServiceToken"].as_str()?.to_owned();
-    let region: Region = match function.split(':').collect::<Vec<_>>().as_slice() {
-        [_, _, "lambda", region, ..] => region.parse().ok()?,
-        _ => return None,
-    };
+    let region = Arn::parse(&function).filter(|arn| arn.service == "lambda")?.parsed_region()?;
+
     // The provider framework of CDK passes the event on to a function of the app, whose log says more.
     let mut groups = Vec::new();
     let mut secrets = secret_arns(&intent.body);
     for _ in 0..2 {
         let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function }));
         let found = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
-        let default = || format!("/aws/lambda/{}", function.split(':').nth(6).unwrap_or(&function));
+        let name = Arn::parse(&function).and_then(|arn| arn.resource_name()).unwrap_or(&function);
+        let default = || format!("/aws/lambda/{name}");
         groups.push(found["LogGroup"].as_str().map_or_else(default, str::to_owned));
         secrets.extend(secret_arns(&found["Secrets"]));
         let Some(inner) = found["OnEventFunction"].as_str() else { break };
@@ -138,7 +140,12 @@ pub fn secret_arns(value: &Value) -> IndexSet<String> {
 }
 
 /// Reads the events of a log group from a time on. Returns `None` if that is refused.
-async fn events(sources: &impl Sources, region: &Region, group: &str, since: i64) -> Option<Vec<Value>> {
+async fn events(
+    sources: &impl Sources,
+    region: &Region,
+    group: &str,
+    since: Timestamp,
+) -> Option<Vec<Value>> {
     let mut events = Vec::new();
     let mut input = json!({ "logGroupName": group, "startTime": since - CLOCK_SKEW });
     for _ in 0..PAGES {

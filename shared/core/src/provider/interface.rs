@@ -18,6 +18,7 @@ use super::{Intent, Open, Progress, ProviderResult, Sent, Status, refusal};
 use crate::error::Result;
 use crate::services::{NOT_STABILIZED, Next, ServiceRequest, ServiceResult, Task};
 use crate::state::ResourceState;
+use crate::timestamp::Timestamp;
 
 /// A resource as a provider knows it.
 #[derive(Clone, Copy)]
@@ -67,7 +68,7 @@ pub trait Provider {
     fn find_delete<'a>(
         &'a self,
         _address: Address<'a>,
-        _since: i64,
+        _since: Timestamp,
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(ready(Ok(None)))
     }
@@ -118,12 +119,12 @@ pub trait Provider {
 }
 
 /// Makes the requests of a task one after the other, until it ends or has to wait. `ask` sends one, after a pause if its second argument
-/// says so. `now` returns the time in milliseconds since 1970.
+/// says so. `now` returns the time.
 pub async fn call_service(
     task: &Task<'_>,
     next: fn(&Task<'_>, &[ServiceResult]) -> Next,
     ask: impl AsyncFn(&ServiceRequest, bool) -> ProviderResult<ServiceResult>,
-    now: impl Fn() -> i64,
+    now: impl Fn() -> Timestamp,
 ) -> ProviderResult<Progress> {
     let mut responses = Vec::new();
     let mut has_changed = task.checkpoint.is_some();

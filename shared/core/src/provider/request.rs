@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::name::{Account, Region};
 use crate::services::{self, Operation, Task, deletes};
 use crate::state::{Change, ResourceState};
+use crate::timestamp::Timestamp;
 use crate::value::Node;
 
 /// A call that is about to be sent.
@@ -58,9 +59,9 @@ pub struct Intent {
     pub has_fallback: bool,
     /// The idempotency token of the call.
     pub client_token: String,
-    /// When the call was intended, in milliseconds since 1970. A create or update is sent again only within
+    /// When the call was intended. A create or update is sent again only within
     /// [`TOKEN_LIFE`](crate::protocol::journal::TOKEN_LIFE).
-    pub at: i64,
+    pub at: Timestamp,
 }
 
 /// A call that was intended and has no outcome.

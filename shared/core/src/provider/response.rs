@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error};
+use crate::timestamp::Timestamp;
 
 /// The response of a provider.
 pub type ProviderResult<T> = std::result::Result<T, Box<Refused>>;
@@ -16,8 +17,8 @@ pub struct Progress {
     pub identifier: Option<String>,
     /// The properties of the resource, if the response contains them.
     pub model: Option<Value>,
-    /// When to ask again, in milliseconds since 1970.
-    pub retry_after: Option<i64>,
+    /// When to ask again.
+    pub retry_after: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

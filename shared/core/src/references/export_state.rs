@@ -540,7 +540,8 @@ mod tests {
     fn a_destroy_of_another_tool_is_seen_by_its_lock() {
         let lock = |operation: &str, execution: &str| {
             let body = format!(
-                r#"{{"owner":"ann@host:12","timestamp":1,"expiresAt":{HOLDS_FOR},"operation":"{operation}"{execution}}}"#
+                r#"{{"owner":"ann@host:12","timestamp":1,"expiresAt":{},"operation":"{operation}"{execution}}}"#,
+                HOLDS_FOR.as_millis()
             );
             Lock::parse(body.as_bytes(), &key("P")).unwrap()
         };

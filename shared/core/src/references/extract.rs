@@ -15,6 +15,7 @@ use super::imports::Reads;
 use crate::error::Result;
 use crate::name::{RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
+use crate::timestamp::Timestamp;
 
 /// The version of [`RecordReferences::of`]. Increase it whenever an earlier extract of a record would let a run take
 /// away more than a new one.
@@ -80,7 +81,7 @@ pub struct RecordReferences {
     pub app: Option<String>,
     /// When the stack expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires_at: Option<i64>,
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Returns 16 hexadecimal digits of the SHA-256 of a value in stored form, to tell values apart.
@@ -129,7 +130,7 @@ impl RecordReferences {
             others,
             has_proxy: record.proxy().has_any(),
             app: app.map(|app| app.name),
-            expires_at,
+            expires_at: expires_at.map(Timestamp::from_millis),
             built_on: built_on.into_iter().filter_map(as_text).collect(),
         }
     }
@@ -174,8 +175,8 @@ impl References {
         Some(Self { entries })
     }
 
-    /// Returns the document as it is stored. `now` is in milliseconds since 1970.
-    pub fn to_bytes(&self, region: &Region, now: i64) -> Vec<u8> {
+    /// Returns the document as it is stored. `now` is.
+    pub fn to_bytes(&self, region: &Region, now: Timestamp) -> Vec<u8> {
         let stacks = self.entries.iter().map(|(name, (etag, extract))| {
             (name.as_str().into(), CachedReferences { etag: etag.into(), says: Cow::Borrowed(extract) })
         });
@@ -241,7 +242,7 @@ impl References {
 struct Document<'d> {
     extractor: u64,
     region: Cow<'d, str>,
-    last_modified: i64,
+    last_modified: Timestamp,
     stacks: BTreeMap<Cow<'d, str>, CachedReferences<'d>>,
 }
 
@@ -285,10 +286,10 @@ mod reads {
 }
 
 /// Returns the document as it is stored, with the `ETag` and the extract of each record. Records that could
-/// not be read in full are left out. `now` is in milliseconds since 1970.
+/// not be read in full are left out. `now` is.
 pub fn document<'e>(
     region: &Region,
-    now: i64,
+    now: Timestamp,
     entries: impl IntoIterator<Item = (&'e RecordKey, &'e str, &'e RecordReferences)>,
 ) -> Vec<u8> {
     let entries = entries.into_iter().filter(|(_, _, extract)| extract.reads.is_ok());
@@ -298,7 +299,7 @@ pub fn document<'e>(
     written(region, now, stacks.collect())
 }
 
-fn written(region: &Region, now: i64, stacks: BTreeMap<Cow<'_, str>, CachedReferences<'_>>) -> Vec<u8> {
+fn written(region: &Region, now: Timestamp, stacks: BTreeMap<Cow<'_, str>, CachedReferences<'_>>) -> Vec<u8> {
     let document =
         Document { extractor: EXTRACTOR, region: region.as_str().into(), last_modified: now, stacks };
     serde_json::to_vec(&document).unwrap_or_default()
@@ -361,7 +362,7 @@ mod tests {
             let says = RecordReferences::of(&record);
             assert!(references.set(&key, &etag, &says) && !references.set(&key, &etag, &says), "once is new");
         }
-        let bytes = references.to_bytes(&region(), 7);
+        let bytes = references.to_bytes(&region(), Timestamp::from_millis(7));
         let mut read = References::parse(&bytes, &region()).unwrap();
         assert_eq!(read, references);
         for (name, record) in records() {
@@ -377,7 +378,7 @@ mod tests {
     fn what_this_version_did_not_write_is_none() {
         let mut references = References::default();
         references.set(&key("P"), "e", &RecordReferences::of(&producer("P", &["A"])));
-        let bytes = references.to_bytes(&region(), 0);
+        let bytes = references.to_bytes(&region(), Timestamp::from_millis(0));
         let text = String::from_utf8(bytes.clone()).unwrap();
         assert!(References::parse(&bytes, &"eu-west-1".parse().unwrap()).is_none());
         for broken in [

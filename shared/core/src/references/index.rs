@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::extract::RecordReferences;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, Region};
+use crate::timestamp::Timestamp;
 use crate::value::same;
 
 /// The format version of the index that cdkd writes, and the only one that it reads.
@@ -182,8 +183,8 @@ impl Index {
         self.exports.insert(name.to_owned(), Arc::new(StoredEntry { known: entry.clone(), unknown }));
     }
 
-    /// Sets the time of the last write, in milliseconds since 1970.
-    pub fn touch(&mut self, now: i64) {
+    /// Sets the time of the last write.
+    pub fn touch(&mut self, now: Timestamp) {
         self.document.insert("lastModified".into(), json!(now));
     }
 
@@ -363,13 +364,13 @@ mod tests {
     #[test]
     fn e6_an_export_comes_and_goes_and_reordered_keys_are_no_change() {
         let mut index = Index::new(&region());
-        index.touch(1);
+        index.touch(Timestamp::from_millis(1));
         let empty = index.clone();
         index.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &["X", "Y"]))))]);
         assert_eq!(entries(&index), "X<P Y<P");
         let mut other = Index::new(&region());
         other.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &["Y", "X"]))))]);
-        other.touch(2);
+        other.touch(Timestamp::from_millis(2));
         assert!(index.says_the_same(&other) && !index.says_the_same(&empty));
         index.update(&[(&key("P"), Some(&RecordReferences::of(&producer("P", &[]))))]);
         assert!(index.says_the_same(&empty));

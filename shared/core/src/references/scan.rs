@@ -16,6 +16,7 @@ use crate::error::{Code, Error, Kind, Result};
 use crate::name::RecordKey;
 use crate::state::CfnImport;
 use crate::state::lock::{Lock, SKEW};
+use crate::timestamp::Timestamp;
 use crate::value::MASK;
 
 /// How many consumers an error names at most, because Step Functions passes on no more than 256 KB.
@@ -310,7 +311,7 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
 pub fn check_locks<'r>(
     producer: &RecordKey,
     locks: impl IntoIterator<Item = (&'r RecordKey, Result<&'r Lock, &'r Error>)>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<()> {
     for (key, lock) in locks {
         let lock = lock.map_err(|error| incomplete(producer, key, error.message()))?;
@@ -376,6 +377,7 @@ mod tests {
     use super::*;
     use crate::state::Record;
     use crate::state::lock::{HOLDS_FOR, LockOwner};
+    use std::time::Duration;
 
     fn scanned(
         producer: &RecordKey,
@@ -625,9 +627,9 @@ mod tests {
 
     #[test]
     fn a_live_lock_of_another_tool_fails_the_scan_closed() {
-        let now = 1_796_070_352_000;
-        let tool = |until: i64| {
-            let body = format!(r#"{{"owner":"ann@host:12","expiresAt":{until},"operation":"deploy"}}"#);
+        let now = Timestamp::from_millis(1_796_070_352_000);
+        let tool = |until: Timestamp| {
+            let body = format!(r#"{{"owner":"ann@host:12","expiresAt":{until:?},"operation":"deploy"}}"#);
             Lock::parse(body.as_bytes(), &key("C")).unwrap()
         };
         let ours = Lock::new(
@@ -638,7 +640,7 @@ mod tests {
         let c = key("C");
         let check = |lock: Result<&Lock, &Error>| check_locks(&p, [(&c, lock)], now);
         assert_eq!(check(Ok(&ours)), Ok(()));
-        assert_eq!(check(Ok(&tool(now - SKEW - 1))), Ok(()));
+        assert_eq!(check(Ok(&tool(now - SKEW - Duration::from_millis(1)))), Ok(()));
         let error = check(Ok(&tool(now + HOLDS_FOR))).unwrap_err();
         assert_eq!(error.code(), Code::StrongReferenceScanIncomplete);
         assert!(

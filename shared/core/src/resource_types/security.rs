@@ -1,6 +1,7 @@
 //! What is special about the types of the services for keys, secrets, directories and protection.
 
 use super::{Naming, ORDINARY, ToolId, TypeFacts};
+use crate::arn::Arn;
 
 pub(super) const TYPES: &[TypeFacts] = &[
     TypeFacts {
@@ -49,7 +50,7 @@ pub(super) const TYPES: &[TypeFacts] = &[
 
 fn web_acl_identifier(arn: &str) -> Option<String> {
     // An example is `arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/name/id`.
-    let [scope, _, name, id] = arn.split(':').nth(5)?.split('/').collect::<Vec<_>>().try_into().ok()?;
+    let [scope, _, name, id] = Arn::parse(arn)?.resource.split('/').collect::<Vec<_>>().try_into().ok()?;
     let scope = if scope == "global" { "CLOUDFRONT" } else { "REGIONAL" };
     Some(format!("{name}|{id}|{scope}"))
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::compatibility::Occasion;
 use crate::digest::Digest;
 use crate::name::RecordKey;
+use crate::timestamp::Timestamp;
 
 /// How many revisions a stack keeps unless the installation says otherwise.
 pub const KEPT_REVISIONS: usize = 20;
@@ -68,7 +69,7 @@ impl fmt::Display for Before {
 /// What the key of an entry says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryKey {
-    /// When the run has locked its stacks, in milliseconds since 1970.
+    /// When the run has locked its stacks, in milliseconds since 1970. See also [`Self::time`].
     pub at: i64,
     pub occasion: RunKind,
     pub before: Before,
@@ -76,6 +77,11 @@ pub struct EntryKey {
 }
 
 impl EntryKey {
+    /// Returns when the run has locked its stacks.
+    pub const fn time(&self) -> Timestamp {
+        Timestamp::from_millis(self.at)
+    }
+
     /// Returns the key in the state bucket.
     pub fn place(&self, stack: &RecordKey, prefix: &str) -> String {
         let Self { at, occasion, before, run } = self;

@@ -4,16 +4,18 @@
 //! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::history::{self, EntryKey, Histories, RunKind};
 use crate::name::RecordKey;
 use crate::references::extract::digest;
+use crate::timestamp::Timestamp;
 
-const DAY: i64 = 24 * 60 * 60 * 1000;
-/// How long a summary stays in the log at least, in milliseconds.
-const SHORTEST_STAY: i64 = 90 * DAY;
+const DAY: Duration = Duration::from_hours(24);
+/// How long a summary stays in the log at least.
+const SHORTEST_STAY: Duration = DAY.saturating_mul(90);
 /// The suffix of a run's name that means the state just before that run.
 pub const BEFORE: &str = "~1";
 
@@ -22,7 +24,7 @@ pub const BEFORE: &str = "~1";
 #[serde(rename_all = "camelCase")]
 pub struct RollbackPoint {
     pub run: String,
-    pub at: i64,
+    pub at: Timestamp,
     pub is_before: bool,
 }
 
@@ -33,7 +35,7 @@ impl RollbackPoint {
     }
 
     pub fn is_of(&self, entry: &EntryKey) -> bool {
-        entry.run == self.run && entry.at == self.at
+        entry.run == self.run && entry.time() == self.at
     }
 }
 
@@ -45,8 +47,8 @@ pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
 /// What the key of a summary says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogKey {
-    /// When the run has locked its stacks, in milliseconds since 1970.
-    pub at: i64,
+    /// When the run has locked its stacks.
+    pub at: Timestamp,
     pub kind: RunKind,
     /// See [`owner_of`].
     pub owner: String,
@@ -58,14 +60,14 @@ impl LogKey {
     pub fn place(&self, prefix: &str) -> String {
         let Self { at, kind, owner, run } = self;
         // The padding makes the alphabetical order of keys their order in time.
-        format!("{}{at:013}~{kind}~{owner}~{run}.json", folder(prefix))
+        format!("{}{:013}~{kind}~{owner}~{run}.json", folder(prefix), at.as_millis())
     }
 
     fn parse(place: &str, prefix: &str) -> Option<Self> {
         let name = place.strip_prefix(&folder(prefix))?.strip_suffix(".json")?;
         let [at, kind, owner, run] = name.splitn(4, '~').collect::<Vec<_>>()[..] else { return None };
         Some(Self {
-            at: at.parse().ok()?,
+            at: Timestamp::from_millis(at.parse().ok()?),
             kind: kind.parse().ok()?,
             owner: owner.to_owned(),
             run: run.to_owned(),
@@ -74,21 +76,21 @@ impl LogKey {
 }
 
 /// Returns the key of the object which says that all stacks of a run have published. `now` tells it from an earlier run of that name.
-pub fn completion_marker(prefix: &str, run: &str, now: i64) -> String {
-    format!("{}complete/{now:013}~{run}.json", folder(prefix))
+pub fn completion_marker(prefix: &str, run: &str, now: Timestamp) -> String {
+    format!("{}complete/{:013}~{run}.json", folder(prefix), now.as_millis())
 }
 
 /// Returns the time and the run of a [`completion_marker`].
-fn parse_completion_marker<'p>(place: &'p str, prefix: &str) -> Option<(i64, &'p str)> {
+fn parse_completion_marker<'p>(place: &'p str, prefix: &str) -> Option<(Timestamp, &'p str)> {
     let name = place.strip_prefix(&folder(prefix))?.strip_prefix("complete/")?.strip_suffix(".json")?;
     let (at, run) = name.split_once('~')?;
-    Some((at.parse().ok()?, run))
+    Some((Timestamp::from_millis(at.parse().ok()?), run))
 }
 
 /// Returns the key of the summary of a deploy that has found all of its stacks as its app wants them.
-pub fn confirmation_key(prefix: &str, run: &str, stacks: &BTreeSet<RecordKey>, now: i64) -> String {
+pub fn confirmation_key(prefix: &str, run: &str, stacks: &BTreeSet<RecordKey>, now: Timestamp) -> String {
     let stacks = digest(&stacks.iter().map(RecordKey::to_string).collect());
-    format!("{}unchanged/{now:013}~{stacks}~{run}.json", folder(prefix))
+    format!("{}unchanged/{:013}~{stacks}~{run}.json", folder(prefix), now.as_millis())
 }
 
 /// A deploy that has changed nothing. It confirms that what earlier runs have left is an app that somebody wants.
@@ -107,7 +109,7 @@ impl Confirmation {
 
         let run = LoggedRun {
             name: run.to_owned(),
-            at: at.parse().ok()?,
+            at: Timestamp::from_millis(at.parse().ok()?),
             kind: RunKind::Deploy,
             owner: Some(String::new()),
             place: place.to_owned(),
@@ -131,7 +133,7 @@ pub fn listed_folder(prefix: &str) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedRun {
     pub name: String,
-    pub at: i64,
+    pub at: Timestamp,
     pub kind: RunKind,
     /// See [`owner_of`]. A run that is only in the histories has none.
     pub owner: Option<String>,
@@ -158,7 +160,7 @@ pub struct Log {
     pub runs: Vec<LoggedRun>,
     pub histories: Histories,
     /// The keys of the [completion markers](completion_marker), by the names of their runs and their times.
-    completions: BTreeMap<(String, i64), String>,
+    completions: BTreeMap<(String, Timestamp), String>,
     /// The oldest comes first.
     confirmations: Vec<Confirmation>,
 }
@@ -192,13 +194,13 @@ impl Log {
             for entry in history.entries.iter().filter(|entry| entry.occasion != RunKind::Follow) {
                 let of_entry = || LoggedRun {
                     name: entry.run.clone(),
-                    at: entry.at,
+                    at: entry.time(),
                     kind: entry.occasion,
                     owner: None,
                     place: entry.place(stack, prefix),
                     changed: BTreeSet::new(),
                 };
-                runs.entry((entry.at, entry.run.clone()))
+                runs.entry((entry.time(), entry.run.clone()))
                     .or_insert_with(of_entry)
                     .changed
                     .insert(stack.clone());
@@ -224,13 +226,13 @@ impl Log {
 
     /// Returns the keys of the confirmations that tell nothing new, because each run since the last one of the same stacks is complete.
     fn needless_confirmations(&self) -> Vec<&str> {
-        let unmarked: BTreeSet<i64> =
+        let unmarked: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
         let mut last_times = BTreeMap::new();
 
         let mut needless = Vec::new();
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
-            let since = last_times.insert(digest_of_stacks, run.at).unwrap_or(i64::MIN);
+            let since = last_times.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
             if unmarked.range(since..run.at).next().is_none() {
                 needless.push(run.place.as_str());
             }
@@ -240,12 +242,15 @@ impl Log {
 
     /// Whether a run has noted that all of its stacks have published.
     pub fn is_marked_complete(&self, run: &LoggedRun) -> bool {
-        self.completions.range((run.name.clone(), run.at)..(run.name.clone(), i64::MAX)).next().is_some()
+        self.completions
+            .range((run.name.clone(), run.at)..(run.name.clone(), Timestamp::MAX))
+            .next()
+            .is_some()
     }
 
     /// Returns the run that has written an entry, unless that has only made other stacks follow.
     pub fn run_of(&self, entry: &EntryKey) -> Option<&LoggedRun> {
-        let position = self.runs.binary_search_by(|run| (entry.at, &entry.run).cmp(&(run.at, &run.name)));
+        let position = self.runs.binary_search_by(|run| (entry.time(), &entry.run).cmp(&(run.at, &run.name)));
         self.runs.get(position.ok()?)
     }
 
@@ -259,8 +264,8 @@ impl Log {
                 && let Some(first) = history.entries.first()
             {
                 for run in history.entries.iter().filter_map(|entry| self.run_of(entry)) {
-                    let horizon = horizons.entry(&run.owner).or_insert(first.at);
-                    *horizon = first.at.max(*horizon);
+                    let horizon = horizons.entry(&run.owner).or_insert(first.time());
+                    *horizon = first.time().max(*horizon);
                 }
             }
         }
@@ -268,7 +273,7 @@ impl Log {
     }
 
     /// Returns what no rollback can need any more. `is_deployed` says whether a stack has a record.
-    pub fn obsolete(&self, is_deployed: impl Fn(&RecordKey) -> bool, now: i64) -> Obsolete<'_> {
+    pub fn obsolete(&self, is_deployed: impl Fn(&RecordKey) -> bool, now: Timestamp) -> Obsolete<'_> {
         // For each owner, the time of its first run to which one of its stacks can still go back.
         let mut reaches = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
@@ -279,11 +284,12 @@ impl Log {
         // Runs from before the log have no owner, so they may belong to any app.
         let has_earlier_runs = |run: &LoggedRun| reaches.get(&None).is_some_and(|first| *first <= run.at);
         let is_kept =
-            |run: &LoggedRun| is_reached(run) || now - run.at < SHORTEST_STAY && has_earlier_runs(run);
+            |run: &LoggedRun| is_reached(run) || now.since(run.at) < SHORTEST_STAY && has_earlier_runs(run);
         let mut obsolete = Obsolete::default();
         for (stack, history) in self.histories.iter().filter(|(stack, _)| !is_deployed(stack)) {
             // A first deploy writes its entry before its record.
-            let is_in_use = |last: &EntryKey| now - last.at < DAY || self.run_of(last).is_some_and(is_kept);
+            let is_in_use =
+                |last: &EntryKey| now.since(last.time()) < DAY || self.run_of(last).is_some_and(is_kept);
             if !history.entries.last().is_some_and(is_in_use) {
                 obsolete.histories.push(stack);
             }
@@ -291,7 +297,7 @@ impl Log {
 
         let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
-            if now - run.at >= SHORTEST_STAY && (!is_reached(run) || horizons.are_past(run)) {
+            if now.since(run.at) >= SHORTEST_STAY && (!is_reached(run) || horizons.are_past(run)) {
                 obsolete.summaries.push(&run.place);
             }
         }
@@ -299,7 +305,7 @@ impl Log {
         let names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
         for ((run, at), place) in &self.completions {
             // A listing of several pages may show the marker of a new run without its summary.
-            if !names.contains(run) && now - at >= DAY {
+            if !names.contains(run) && now.since(*at) >= DAY {
                 obsolete.summaries.push(place);
             }
         }
@@ -310,7 +316,7 @@ impl Log {
 }
 
 /// For each [owner](owner_of), the time of the first entry in the shortest of its histories that have been trimmed.
-pub struct Horizons<'l>(BTreeMap<&'l Option<String>, i64>);
+pub struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
 
 impl Horizons<'_> {
     /// Whether a run is in no history, and its app has had so many deploys since that it can no longer go back there as a whole. A

@@ -6,6 +6,7 @@ use crate::run::moves::Move;
 use crate::run::steps::begin::note_deploy;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::state::{Deploy, Record};
+use crate::timestamp::Timestamp;
 
 /// Gives new stacks the expiry of those from which their resources come.
 pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
@@ -13,7 +14,7 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
         return;
     }
 
-    let expiries: Vec<Option<i64>> =
+    let expiries: Vec<Option<Timestamp>> =
         stacks.iter().map(|stack| inherited_expiry(stack, stacks, moves)).collect();
     for (stack, expiry) in stacks.iter_mut().zip(expiries) {
         let Some(expires_at) = expiry else { continue };
@@ -24,14 +25,18 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
 }
 
 /// Writes an inherited expiry into a record. An expiry counts only together with the app that has asked for it.
-pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: i64) {
+pub fn note_inherited(record: &mut Record, config: &StackConfig, expires_at: Timestamp) {
     if let Some(deploy) = record.deploy() {
-        record.set_deploy(&Deploy { app: config.app.clone(), expires_at: Some(expires_at), ..deploy });
+        record.set_deploy(&Deploy {
+            app: config.app.clone(),
+            expires_at: Some(expires_at.as_millis()),
+            ..deploy
+        });
     }
 }
 
 /// Returns the expiry of a stack whose first record begins with moves, if all of them come from expiring stacks of its own app.
-fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[Move]) -> Option<i64> {
+fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[Move]) -> Option<Timestamp> {
     let config = &stack.stack.inputs.config;
     if stack.on_record || !stack.existing.is_empty() {
         return None;
@@ -49,11 +54,11 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         if !is_same_app || !is_meant_to_expire {
             return None;
         }
-        latest = latest.max(Some(deploy.expires_at?));
+        latest = latest.max(Some(deploy.expiry()?));
     }
 
     match config.expiry {
-        Some((expiry, now)) => expiry.applied(latest, false, now),
+        Some(request) => request.lifetime.applied(latest, false, request.requested_at),
         None => latest,
     }
 }

@@ -2,6 +2,7 @@
 //! stack from under another one (requirement G14).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::digest::Digest;
 use crate::input::execution::StartDestroy;
@@ -11,16 +12,17 @@ use crate::references::edges::{Edges, Extract};
 use crate::references::export_state::lock_of;
 use crate::references::{abridged, readers, scan};
 use crate::state::{Deploy, Record};
+use crate::timestamp::Timestamp;
 
-/// How long before its end a stack is warned of, and how often a destroy that has failed is tried again, in milliseconds.
-const DAY: i64 = 24 * 60 * 60 * 1000;
+/// How long before its end a stack is warned of, and how often a destroy that has failed is tried again.
+const DAY: Duration = Duration::from_hours(24);
 /// How many seconds a destroy waits for other runs.
 const WAIT_IN_LINE: u32 = 600;
 /// How many characters the name of its run has.
 const NAME_LENGTH: usize = 31;
 
 /// Returns the stacks whose end is less than a day away.
-pub fn ending<'r>(records: &[Extract<'r>], now: i64) -> Vec<&'r RecordKey> {
+pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey> {
     let is_ending = |(_, record): &&Extract<'r>| {
         record.is_ok_and(|record| record.expires_at.is_some_and(|end| end - DAY <= now))
     };
@@ -29,8 +31,8 @@ pub fn ending<'r>(records: &[Extract<'r>], now: i64) -> Vec<&'r RecordKey> {
 
 /// Whether a stack that has been warned of may go, as far as its own record says. A deploy that has left it staged may have been
 /// about to end the expiry.
-pub fn is_over(deploy: &Deploy, now: i64) -> bool {
-    deploy.expires_at.is_some_and(|end| end <= now) && !deploy.termination_protection && !deploy.is_staged
+pub fn is_over(deploy: &Deploy, now: Timestamp) -> bool {
+    deploy.expiry().is_some_and(|end| end <= now) && !deploy.termination_protection && !deploy.is_staged
 }
 
 /// Returns those of the stacks that are `over` which nothing needs any more. Each group is one run, and has several stacks only if
@@ -60,8 +62,8 @@ pub fn unused(over: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSet<B
 }
 
 /// Returns the key of the object which says that people have been warned of the end of a stack. A deploy or a destroy deletes it.
-pub fn warning_marker(key: &RecordKey, prefix: &str, end: i64) -> String {
-    format!("{}expiry-{end}.json", key.templates(prefix))
+pub fn warning_marker(key: &RecordKey, prefix: &str, end: Timestamp) -> String {
+    format!("{}expiry-{}.json", key.templates(prefix), end.as_millis())
 }
 
 /// Says what keeps an expired stack, as far as the records tell.
@@ -94,7 +96,7 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
 
 /// Returns the name and the input of the run that destroys a group. `end` is when the last of its stacks has expired. All sweeps of a
 /// day give the run the same name, and Step Functions starts it only once.
-pub fn destroy_of(group: &BTreeSet<RecordKey>, end: i64, now: i64) -> (String, StartDestroy) {
+pub fn destroy_of(group: &BTreeSet<RecordKey>, end: Timestamp, now: Timestamp) -> (String, StartDestroy) {
     let regions: BTreeSet<_> = group.iter().map(|key| key.region.to_string()).collect();
     let input = StartDestroy {
         stacks: group.iter().map(|key| key.stack.to_string()).collect(),
@@ -105,7 +107,8 @@ pub fn destroy_of(group: &BTreeSet<RecordKey>, end: i64, now: i64) -> (String, S
         ..StartDestroy::default()
     };
     let stacks: Vec<String> = group.iter().map(ToString::to_string).collect();
-    let attempt = Digest::of(format!("{} {end} {}", stacks.join(" "), (now - end) / DAY).as_bytes());
+    let days_late = now.since(end).as_secs() / DAY.as_secs();
+    let attempt = Digest::of(format!("{} {} {days_late}", stacks.join(" "), end.as_millis()).as_bytes());
     (format!("expiry-{attempt}").chars().take(NAME_LENGTH).collect(), input)
 }
 
@@ -157,9 +160,9 @@ mod tests {
 
     #[test]
     fn a_destroy_is_started_once_a_day() {
-        let name = |now| destroy_of(&[key("A")].into(), 1000, now).0;
-        assert_eq!(name(2000), name(DAY));
-        assert_ne!(name(2000), name(DAY + 1000));
+        let name = |now| destroy_of(&[key("A")].into(), Timestamp::from_millis(1000), now).0;
+        assert_eq!(name(Timestamp::from_millis(2000)), name(Timestamp::EPOCH + DAY));
+        assert_ne!(name(Timestamp::from_millis(2000)), name(Timestamp::from_secs(1) + DAY));
     }
 
     #[test]
@@ -170,7 +173,11 @@ mod tests {
             ..Deploy::default()
         };
         assert_eq!(
-            [is_over(&deploy(false), 4), is_over(&deploy(false), 5), is_over(&deploy(true), 9)],
+            [
+                is_over(&deploy(false), Timestamp::from_millis(4)),
+                is_over(&deploy(false), Timestamp::from_millis(5)),
+                is_over(&deploy(true), Timestamp::from_millis(9))
+            ],
             [false, true, false]
         );
     }

@@ -1,7 +1,9 @@
 //! This module says how many calls a second a service of AWS gets, and how long to wait before a call is
 //! repeated.
 
+use crate::timestamp::Timestamp;
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// The rate of calls to one service. It has no limit until the service throttles a call.
 ///
@@ -13,11 +15,11 @@ use std::collections::VecDeque;
 pub struct CallRate {
     /// The most calls a second, if there is such a limit.
     most: Option<f64>,
-    /// When the service has last throttled a call, in milliseconds, and the calls a second that it got then.
-    throttled: Option<(i64, f64)>,
+    /// When the service has last throttled a call, and the calls a second that it got then.
+    throttled: Option<(Timestamp, f64)>,
     /// The calls that the service has accepted within a second before now, by the times of their responses.
-    accepted: VecDeque<i64>,
-    last_call: i64,
+    accepted: VecDeque<Timestamp>,
+    last_call: Timestamp,
 }
 
 /// The part by which the rate falls after a call that was throttled.
@@ -33,13 +35,17 @@ impl CallRate {
         Self { most, ..Self::default() }
     }
 
-    /// Returns `None` if a call may be made now, and counts it. Otherwise returns how many milliseconds to wait.
-    pub fn take_turn(&mut self, now: i64) -> Option<u64> {
+    /// Returns `None` if a call may be made now, and counts it. Otherwise returns how long to wait.
+    pub fn take_turn(&mut self, now: Timestamp) -> Option<Duration> {
         if let Some(rate) = self.limit(now) {
-            #[expect(clippy::cast_possible_truncation, reason = "the lowest rate bounds it")]
-            let next = self.last_call + (1000.0 / rate) as i64;
-            if let Some(left) = u64::try_from(next - now).ok().filter(|left| *left > 0) {
-                return Some(left);
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "the lowest rate bounds it"
+            )]
+            let next = self.last_call + Duration::from_millis((1000.0 / rate) as u64);
+            if next > now {
+                return Some(next.since(now));
             }
         }
         self.last_call = now;
@@ -47,8 +53,8 @@ impl CallRate {
     }
 
     /// Notes that a call was answered, and whether it was throttled. `sent` is when it was made.
-    pub fn answered(&mut self, sent: i64, now: i64, throttled: bool) {
-        while self.accepted.front().is_some_and(|at| *at <= now - 1000) {
+    pub fn answered(&mut self, sent: Timestamp, now: Timestamp, throttled: bool) {
+        while self.accepted.front().is_some_and(|at| *at <= now - Duration::from_secs(1)) {
             self.accepted.pop_front();
         }
         // Calls that were under way when the rate fell say nothing about the new one.
@@ -61,10 +67,9 @@ impl CallRate {
     }
 
     /// Returns how many calls a second the service gets now, if there is a limit.
-    fn limit(&self, now: i64) -> Option<f64> {
+    fn limit(&self, now: Timestamp) -> Option<f64> {
         let Some((at, before)) = self.throttled else { return self.most };
-        #[expect(clippy::cast_precision_loss, reason = "no invocation lasts that long")]
-        let seconds = (now - at) as f64 / 1000.0;
+        let seconds = now.since(at).as_secs_f64();
         let seconds_to_return = (before * DECREASE / GROWTH).cbrt();
         let rate = (before + GROWTH * (seconds - seconds_to_return).powi(3)).max(LOWEST);
         Some(self.most.map_or(rate, |most| rate.min(most)))
@@ -76,10 +81,11 @@ pub fn is_throttled(code: &str) -> bool {
     matches!(code, "Throttling" | "ThrottlingException" | "TooManyRequestsException" | "RequestLimitExceeded")
 }
 
-/// Returns how many milliseconds to wait before the next try. The time doubles with each try, up to 20
+/// Returns how long to wait before the next try. The time doubles with each try, up to 20
 /// seconds (requirement P7). The caller adds a random part.
-pub fn backoff(attempt: u32) -> u64 {
-    500_u64.saturating_mul(1 << attempt.min(10)).min(20_000)
+pub fn backoff(attempt: u32) -> Duration {
+    let doubled = Duration::from_millis(500) * (1 << attempt.min(10));
+    doubled.min(Duration::from_secs(20))
 }
 
 #[cfg(test)]
@@ -100,10 +106,10 @@ mod tests {
             left = (left + rate / 1000.0).min(burst);
             for (rate, waiting) in rates.iter_mut().zip(&mut waiting) {
                 while let Some(next) = waiting.iter().position(|from| *from <= now)
-                    && rate.take_turn(now).is_none()
+                    && rate.take_turn(Timestamp::from_millis(now)).is_none()
                 {
                     let is_accepted = left >= 1.0;
-                    rate.answered(now, now, !is_accepted);
+                    rate.answered(Timestamp::from_millis(now), Timestamp::from_millis(now), !is_accepted);
                     if is_accepted {
                         left -= 1.0;
                         accepted += 1;
@@ -145,14 +151,15 @@ mod tests {
     #[test]
     fn a_rate_may_have_a_limit_from_the_beginning() {
         let mut rate = CallRate::with_most(Some(5.0));
-        let calls = (10_000..12_000).filter(|now| rate.take_turn(*now).is_none()).count();
+        let calls =
+            (10_000..12_000).filter(|now| rate.take_turn(Timestamp::from_millis(*now)).is_none()).count();
         assert_eq!(calls, 10);
     }
 
     #[test]
     fn p7_the_time_between_tries_doubles_up_to_20_seconds() {
-        let waits: Vec<u64> = (0..8).map(backoff).collect();
+        let waits: Vec<u128> = (0..8).map(|attempt| backoff(attempt).as_millis()).collect();
         assert_eq!(waits, [500, 1000, 2000, 4000, 8000, 16_000, 20_000, 20_000]);
-        assert_eq!(backoff(u32::MAX), 20_000);
+        assert_eq!(backoff(u32::MAX), Duration::from_secs(20));
     }
 }

@@ -89,6 +89,7 @@ mod tests {
     use super::*;
     use crate::name::RecordKey;
     use crate::scrub::inventory::Owner;
+    use crate::timestamp::Timestamp;
 
     /// Returns a stack whose record has versions of these sizes, the newest first.
     fn unit(sizes: &[u64]) -> Unit {
@@ -97,7 +98,7 @@ mod tests {
             version: Some(age.to_string()),
             etag: String::new(),
             size: *size,
-            modified: -age,
+            modified: Timestamp::from_millis(-age),
             current: age == 0,
             known: false,
         };

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::inventory::StoredObject;
 use crate::name::{Region, StackName};
+use crate::timestamp::Timestamp;
 use crate::value::Secret;
 
 /// The version of the examination. Increase it whenever a new version of cdkd finds plaintexts that the one before has missed, so
@@ -90,8 +91,8 @@ impl CleanStack {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CleanStacks {
     pub stacks: BTreeMap<StackName, CleanStack>,
-    /// The time before which all documents of runs were examined, in milliseconds since 1970.
-    pub runs_until: i64,
+    /// The time before which all documents of runs were examined.
+    pub runs_until: Timestamp,
     /// The versions of the documents that are derived from the records, when they were last corrected.
     pub index: BTreeSet<String>,
 }
@@ -102,7 +103,7 @@ pub struct CleanStacks {
 struct Document {
     examiner: u64,
     region: Region,
-    runs_until: i64,
+    runs_until: Timestamp,
     index: BTreeSet<String>,
     secrets: Vec<SecretVersions>,
     stacks: BTreeMap<StackName, DocumentStack>,

@@ -11,6 +11,7 @@ use crate::references::export_state::lock_of;
 use crate::run::Document as _;
 use crate::run::reports::progress::Progress;
 use crate::run::reports::timeline;
+use crate::timestamp::Timestamp;
 
 /// How many versions of objects one batch has at most, unless a single stack has more.
 const BATCH_OBJECTS: usize = 10_000;
@@ -29,8 +30,8 @@ pub struct StoredObject {
     pub etag: String,
     /// The size in bytes.
     pub size: u64,
-    /// The time of the write in milliseconds since 1970.
-    pub modified: i64,
+    /// The time of the write.
+    pub modified: Timestamp,
     /// Whether this is what a read of the object returns.
     pub current: bool,
     /// Whether an earlier run has found this version clean.
@@ -119,7 +120,7 @@ impl Kind {
 /// Returns those objects of a stack that only concern its past: the history, and all revisions but the newest. Each object is given
 /// by its key and the time at which it was written.
 pub fn objects_of_earlier_deploys<'k>(
-    objects: impl Iterator<Item = (&'k str, i64)> + Clone,
+    objects: impl Iterator<Item = (&'k str, Timestamp)> + Clone,
 ) -> BTreeSet<String> {
     let is_in = |key: &str, folder: &str| {
         key.starts_with("cdkd-templates/") && key.rsplit('/').nth(1) == Some(folder)
@@ -333,7 +334,7 @@ mod tests {
     use super::*;
     use crate::scrub::clean::CleanStack;
 
-    fn object(key: &str, version: &str, modified: i64) -> StoredObject {
+    fn object(key: &str, version: &str, modified: Timestamp) -> StoredObject {
         StoredObject {
             key: key.to_owned(),
             version: (!key.starts_with("runs/")).then(|| version.to_owned()),
@@ -385,7 +386,7 @@ mod tests {
         let mut inventory = Inventory::default();
         let home = region();
         for (number, version) in web.iter().enumerate() {
-            let record = object("cdkd/Web/eu-west-1/state.json", version, 5);
+            let record = object("cdkd/Web/eu-west-1/state.json", version, Timestamp::from_millis(5));
             inventory.add(StoredObject { current: number == 0, ..record }, "cdkd", &home);
         }
         for (key, version) in [
@@ -394,7 +395,7 @@ mod tests {
             ("runs/n/Api/eu-west-1/plan.json", ""),
             ("runs/n/result.json", ""),
         ] {
-            inventory.add(object(key, version, 5), "cdkd", &home);
+            inventory.add(object(key, version, Timestamp::from_millis(5)), "cdkd", &home);
         }
         inventory
     }
@@ -423,7 +424,7 @@ mod tests {
         assert_eq!(unchanged, 0);
 
         // All were clean.
-        let mut clean = CleanStacks { runs_until: 6, ..CleanStacks::default() };
+        let mut clean = CleanStacks { runs_until: Timestamp::from_millis(6), ..CleanStacks::default() };
         for unit in &units {
             if let Owner::Stack(key) = &unit.owner {
                 let stack = CleanStack::new(&unit.objects, vec![secret.clone()]);
@@ -465,7 +466,7 @@ mod tests {
     fn batches_have_limits_and_a_large_stack_is_one() {
         let unit = |objects: usize, size: u64| Unit {
             owner: Owner::Stack(RecordKey::parse("S", "eu-west-1").unwrap()),
-            objects: vec![StoredObject { size, ..object("k", "v", 0) }; objects],
+            objects: vec![StoredObject { size, ..object("k", "v", Timestamp::from_millis(0)) }; objects],
             secrets: Vec::new(),
             rotated: false,
         };

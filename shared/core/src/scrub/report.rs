@@ -16,6 +16,7 @@ use crate::plan::dependencies_first;
 use crate::references::abridged;
 use crate::run::steps::finish::first_items;
 use crate::text::{format_time, several, wrap};
+use crate::timestamp::Timestamp;
 use crate::value::Secret;
 
 /// How many secrets and stacks the response of an execution lists. The report has all.
@@ -43,8 +44,8 @@ pub struct FoundSecret {
     /// The dynamic reference, or for a secret that AWS has generated, the attribute and its resource.
     pub reference: String,
     pub region: String,
-    /// The time of the oldest version that has it, in milliseconds since 1970.
-    pub since: i64,
+    /// The time of the oldest version that has it.
+    pub since: Timestamp,
     /// Whether the secret has another value by now. It is `None` if nobody can tell.
     pub rotated: Option<bool>,
     pub places: Vec<SecretLocation>,
@@ -514,7 +515,7 @@ mod tests {
         Examined { outcome, ..Examined::new(Owner::Stack(key(stack))) }
     }
 
-    fn object(version: &str, modified: i64) -> StoredObject {
+    fn object(version: &str, modified: Timestamp) -> StoredObject {
         StoredObject {
             key: "cdkd/Web/eu-west-1/state.json".into(),
             version: Some(version.into()),
@@ -539,9 +540,14 @@ mod tests {
         let password = "resources.Db.properties.MasterUserPassword";
         // The first value is the one that the secret has now.
         let newest = |number| Some(number == 0);
-        findings.add(&object("v2", 1_796_070_352_000), &[place(password, 0, None)], "eu-west-1", newest);
+        findings.add(
+            &object("v2", Timestamp::from_millis(1_796_070_352_000)),
+            &[place(password, 0, None)],
+            "eu-west-1",
+            newest,
+        );
         let old = [place(password, 1, None), place("outputs.x", 1, Some(Obstacle::Name))];
-        findings.add(&object("v1", 1_700_000_000_000), &old, "eu-west-1", newest);
+        findings.add(&object("v1", Timestamp::from_millis(1_700_000_000_000)), &old, "eu-west-1", newest);
         let outcome = if dry_run { Outcome::Found } else { Outcome::Left };
         let web = Examined { secrets: findings.secrets(), removed_versions: 1, ..examined("Web", outcome) };
         Report {

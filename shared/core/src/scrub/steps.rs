@@ -9,6 +9,7 @@ use super::inventory::Unit;
 use super::report::Examined;
 use crate::name::Region;
 use crate::run::document;
+use crate::timestamp::Timestamp;
 
 /// What the search is to do, and what it has found unchanged.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -19,8 +20,8 @@ pub struct SearchPlan {
     pub fail: bool,
     /// Whether all stacks are searched, and not only some that the input names.
     pub all: bool,
-    /// When the search began, in milliseconds since 1970.
-    pub began: i64,
+    /// When the search began.
+    pub began: Timestamp,
     pub batches: usize,
     /// How many stacks have not changed since they were clean.
     pub unchanged: usize,

@@ -5,6 +5,7 @@
 //! Parameter Store".
 
 use super::dynamic_reference::{DynamicReference, Service, find_all};
+use crate::arn::Arn;
 use crate::error::{Code, Error, Result};
 
 /// The secret or SSM parameter that a dynamic reference refers to.
@@ -111,9 +112,7 @@ fn split_id(reference: &str) -> (&str, &str) {
 }
 
 fn home(id: &str) -> Option<Home<'_>> {
-    let mut parts = id.strip_prefix("arn:")?.split(':').skip(2);
-    let region = parts.next()?;
-    let account = parts.next()?;
+    let Arn { region, account, .. } = Arn::parse(id)?;
     (!region.is_empty() && !account.is_empty()).then_some(Home { region, account })
 }
 

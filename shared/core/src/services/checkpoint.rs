@@ -3,20 +3,22 @@
 //! The code of a type ends at a wait whose condition does not hold yet. The journal keeps a [`Checkpoint`] as the request token of the
 //! call, and each poll runs the code again from that wait.
 
+use crate::timestamp::Timestamp;
 use std::fmt;
+use std::time::Duration;
 
 use super::{Calls, Step, Stop};
 
 /// What takes the place of a request token of Cloud Control: `wait|{since}|{number}|{note}`.
 const TOKEN: &str = "wait|";
-/// The shortest and the longest pause between two polls, in milliseconds.
-const PAUSES: (i64, i64) = (100, 5000);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// The place at which a task waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// When this wait has begun, in milliseconds since 1970.
-    pub since: i64,
+    /// When this wait has begun.
+    pub since: Timestamp,
     /// How many waits of the task have come before it.
     pub number: u32,
     /// What the calls before the wait have returned, such as the ARN of a new resource.
@@ -27,28 +29,27 @@ impl Checkpoint {
     /// Returns `None` unless a request token is that of a task that waits.
     pub fn parse(request_token: &str) -> Option<Self> {
         let mut parts = request_token.strip_prefix(TOKEN)?.splitn(3, '|');
-        let since = parts.next()?.parse().ok()?;
+        let since = Timestamp::from_millis(parts.next()?.parse().ok()?);
         let number = parts.next()?.parse().ok()?;
         Some(Self { since, number, note: parts.next()?.to_owned() })
     }
 
     /// Returns when to poll next. The pauses grow, so that the end of a wait is noticed after at most a thirtieth of its length.
-    pub fn next_poll(&self, now: i64) -> i64 {
-        let (shortest, longest) = PAUSES;
-        now + ((now - self.since) / 30).clamp(shortest, longest)
+    pub fn next_poll(&self, now: Timestamp) -> Timestamp {
+        now + (now.since(self.since) / 30).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
     }
 }
 
 impl fmt::Display for Checkpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{TOKEN}{}|{}|{}", self.since, self.number, self.note)
+        write!(f, "{TOKEN}{}|{}|{}", self.since.as_millis(), self.number, self.note)
     }
 }
 
 /// How long a task waits, and what its error says afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeout {
-    pub minutes: i64,
+    pub minutes: u64,
     pub message: &'static str,
 }
 
@@ -63,12 +64,12 @@ pub struct Waiting {
 
 impl Waiting {
     /// Returns the checkpoint at which a task is now, if it was at `earlier` before, or `None` once it has waited too long.
-    pub fn checkpoint(&self, earlier: Option<&Checkpoint>, now: i64) -> Option<Checkpoint> {
+    pub fn checkpoint(&self, earlier: Option<&Checkpoint>, now: Timestamp) -> Option<Checkpoint> {
         let since = match earlier {
             Some(earlier) if earlier.number == self.number => earlier.since,
             _ => now,
         };
-        let is_in_time = now - since < self.timeout.minutes * 60_000;
+        let is_in_time = now.since(since) < Duration::from_mins(self.timeout.minutes);
         is_in_time.then(|| Checkpoint { since, number: self.number, note: self.note.clone() })
     }
 }
@@ -104,13 +105,22 @@ mod tests {
     fn each_wait_has_its_own_time_and_its_pauses_grow() {
         let timeout = Timeout { minutes: 180, message: "" };
         let waiting = |number| Waiting { number, note: "a|b".to_owned(), timeout };
-        let first = waiting(0).checkpoint(None, 1000).unwrap();
+        let first = waiting(0).checkpoint(None, Timestamp::from_millis(1000)).unwrap();
         assert_eq!(Checkpoint::parse(&first.to_string()).as_ref(), Some(&first));
-        assert_eq!([1000, 61_000, 601_000].map(|now| first.next_poll(now) - now), [100, 2000, 5000]);
+        assert_eq!(
+            [1000, 61_000, 601_000].map(|now| first.next_poll(Timestamp::from_millis(now)).as_millis() - now),
+            [100, 2000, 5000]
+        );
 
         let late = 1000 + 180 * 60_000;
-        assert_eq!(waiting(0).checkpoint(Some(&first), late - 1).as_ref(), Some(&first));
-        assert_eq!(waiting(0).checkpoint(Some(&first), late), None);
-        assert_eq!(waiting(1).checkpoint(Some(&first), late).unwrap().since, late);
+        assert_eq!(
+            waiting(0).checkpoint(Some(&first), Timestamp::from_millis(late - 1)).as_ref(),
+            Some(&first)
+        );
+        assert_eq!(waiting(0).checkpoint(Some(&first), Timestamp::from_millis(late)), None);
+        assert_eq!(
+            waiting(1).checkpoint(Some(&first), Timestamp::from_millis(late)).unwrap().since,
+            Timestamp::from_millis(late)
+        );
     }
 }

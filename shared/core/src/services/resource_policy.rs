@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::sqs_queue::GONE;
 use super::{Calls, ExistenceCheck, ServiceType, Step, Stop, document, items, text};
+use crate::arn::Arn;
 use crate::resource_types::Service::{Sns, Sqs};
 
 pub(super) const OF_QUEUE: ServiceType = ServiceType {
@@ -86,6 +87,6 @@ fn default_of_topic(arn: &str) -> Value {
     ];
     json!({ "Version": "2008-10-17", "Id": DEFAULT_ID, "Statement": [{
         "Sid": "__default_statement_ID", "Effect": "Allow", "Principal": { "AWS": "*" }, "Action": actions, "Resource": arn,
-        "Condition": { "StringEquals": { "AWS:SourceOwner": arn.split(':').nth(4).unwrap_or_default() } },
+        "Condition": { "StringEquals": { "AWS:SourceOwner": Arn::parse(arn).map(|arn| arn.account) } },
     }] })
 }

@@ -8,6 +8,7 @@ use super::{
     Calls, Change, ExistenceCheck, ServiceType, Step, Stop, Timeout, document, items, made_by_others, pick,
     refused, text,
 };
+use crate::arn::Arn;
 use crate::name::Region;
 use crate::resource_types::Service::Sns;
 
@@ -73,7 +74,7 @@ fn is_alive(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> Step<bool
 
 /// Returns the region of the topic.
 pub(super) fn region(subscription: &Value) -> Option<Region> {
-    text(subscription, "TopicArn").split(':').nth(3)?.parse().ok()
+    Arn::parse(text(subscription, "TopicArn"))?.parsed_region()
 }
 
 fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {

@@ -8,6 +8,7 @@ use super::{
     next_of_existence_check,
 };
 use crate::provider::reading;
+use crate::timestamp::Timestamp;
 
 /// Returns the actions of a task that gets these responses, with `…` for each wait, and what comes after them.
 fn play(task: (Operation, &str, &str), desired: &Value, responses: &[ServiceResult]) -> (String, Next) {
@@ -26,7 +27,7 @@ fn play(task: (Operation, &str, &str), desired: &Value, responses: &[ServiceResu
             }
             Next::Wait { waiting, .. } => {
                 actions.push("…");
-                checkpoint = waiting.checkpoint(None, 0);
+                checkpoint = waiting.checkpoint(None, Timestamp::from_millis(0));
                 known.start = known.end;
             }
             end => return (actions.join(" "), end),
@@ -85,7 +86,7 @@ fn a_poll_sends_new_code_once_the_new_settings_are_live() {
     let desired = json!({"Code": {"ImageUri": "new"}, "Timeout": 9});
     let task = reading(&account, &region, "AWS::Lambda::Function", "f", &desired);
     let poll = |number: u32, note: &str, responses: &[ServiceResult]| {
-        let checkpoint = Checkpoint { since: 0, number, note: note.to_owned() };
+        let checkpoint = Checkpoint { since: Timestamp::from_millis(0), number, note: note.to_owned() };
         next(
             &Task { operation: Operation::Update, before: &before, checkpoint: Some(&checkpoint), ..task },
             responses,

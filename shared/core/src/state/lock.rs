@@ -4,19 +4,23 @@
 //! [`decide`] says what a `begin` does about a lock. The caller carries this out with requests that are
 //! conditional on the `ETag`. It never deletes a lock in order to create a new one (requirement L3).
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::arn::execution_name;
 use crate::error::{Code, Error, Result};
 use crate::format::{self, Format};
 use crate::name::RecordKey;
 use crate::text::format_time;
+use crate::timestamp::Timestamp;
 
-/// How long a lock holds without renewal, in milliseconds. The command line tool has the same value.
-pub const HOLDS_FOR: i64 = 30 * 60 * 1000;
+/// How long a lock holds without renewal. The command line tool has the same value.
+pub const HOLDS_FOR: Duration = Duration::from_mins(30);
 
 /// How long a foreign lock still holds after its expiry, in milliseconds, because clocks differ (requirement L9).
-pub const SKEW: i64 = 60 * 1000;
+pub const SKEW: Duration = Duration::from_mins(1);
 
 /// Whether an execution of Step Functions is still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +38,8 @@ pub enum Liveness {
 #[serde(rename_all = "camelCase")]
 pub struct Lock {
     owner: Option<String>,
-    timestamp: Option<i64>,
-    expires_at: i64,
+    timestamp: Option<Timestamp>,
+    expires_at: Timestamp,
     operation: Option<String>,
     execution: Option<String>,
     nonce: Option<String>,
@@ -78,8 +82,8 @@ pub enum Decision {
 
 impl Lock {
     /// Creates a lock that `owner` has from `now` on.
-    pub fn new(owner: &LockOwner, now: i64) -> Self {
-        let name = owner.execution.rsplit(':').next().unwrap_or_default();
+    pub fn new(owner: &LockOwner, now: Timestamp) -> Self {
+        let name = execution_name(&owner.execution);
         Self {
             owner: Some(format!("cdkd@{name}")),
             timestamp: Some(now),
@@ -124,29 +128,29 @@ impl Lock {
         self.nonce.as_deref()
     }
 
-    /// Returns when the lock was taken, in milliseconds since 1970.
-    pub fn since(&self) -> i64 {
-        self.timestamp.unwrap_or(0)
+    /// Returns when the lock was taken.
+    pub fn since(&self) -> Timestamp {
+        self.timestamp.unwrap_or(Timestamp::EPOCH)
     }
 
-    /// Returns when the lock expires, in milliseconds since 1970.
-    pub fn expires_at(&self) -> i64 {
+    /// Returns when the lock expires.
+    pub fn expires_at(&self) -> Timestamp {
         self.expires_at
     }
 
     /// Whether the lock has expired, even if the clocks differ (requirement L9).
-    pub fn has_expired(&self, now: i64) -> bool {
+    pub fn has_expired(&self, now: Timestamp) -> bool {
         now > self.expires_at() + SKEW
     }
 
     /// Whether a third of the lock's time has passed. Then the next step renews it.
-    pub fn wants_renewal(&self, now: i64) -> bool {
-        self.expires_at() - now < HOLDS_FOR * 2 / 3
+    pub fn wants_renewal(&self, now: Timestamp) -> bool {
+        self.expires_at().since(now) < HOLDS_FOR * 2 / 3
     }
 
     /// Returns the same lock with a new expiry, counted from `now`.
     #[must_use]
-    pub fn renewed(&self, now: i64) -> Self {
+    pub fn renewed(&self, now: Timestamp) -> Self {
         Self { expires_at: now + HOLDS_FOR, ..self.clone() }
     }
 
@@ -186,7 +190,7 @@ impl Lock {
 
 /// Whether a lock may be broken without proof that its owner has ended: nobody can tell whether it has, and
 /// the lock has expired.
-pub(crate) fn is_given_up(lock: &Lock, liveness: Liveness, now: i64) -> bool {
+pub(crate) fn is_given_up(lock: &Lock, liveness: Liveness, now: Timestamp) -> bool {
     liveness == Liveness::Unknown && lock.has_expired(now)
 }
 
@@ -199,7 +203,7 @@ pub fn decide(
     found: Option<&Lock>,
     owner: &LockOwner,
     key: &RecordKey,
-    now: i64,
+    now: Timestamp,
     asked: Option<(&str, Liveness)>,
 ) -> Decision {
     let Some(lock) = found else { return Decision::Create };
@@ -226,7 +230,7 @@ mod tests {
     use super::Liveness::{Ended, Running, Unknown};
     use super::*;
 
-    const NOW: i64 = 1_796_070_352_000;
+    const NOW: Timestamp = Timestamp::from_millis(1_796_070_352_000);
 
     fn key() -> RecordKey {
         RecordKey::parse("Web", "us-east-1").unwrap()
@@ -243,7 +247,7 @@ mod tests {
         let other = Lock::new(&holder("arn:other", "x"), NOW);
         let tool = Lock::parse(
             format!(
-                r#"{{"owner":"ann@host:12","timestamp":{NOW},"expiresAt":{},"operation":"destroy"}}"#,
+                r#"{{"owner":"ann@host:12","timestamp":{NOW:?},"expiresAt":{:?},"operation":"destroy"}}"#,
                 NOW + HOLDS_FOR
             )
             .as_bytes(),
@@ -262,11 +266,14 @@ mod tests {
         assert!(matches!(decide(Some(&tool), NOW, Some(("arn:dead", Ended))), Decision::Refuse(_)));
         assert!(matches!(decide(Some(&tool), NOW, None), Decision::Refuse(_)));
         assert!(matches!(decide(Some(&tool), NOW + HOLDS_FOR, None), Decision::Refuse(_)));
-        assert_eq!(decide(Some(&tool), NOW + HOLDS_FOR + SKEW + 1, None), Decision::TakeOver);
+        assert_eq!(
+            decide(Some(&tool), NOW + HOLDS_FOR + SKEW + Duration::from_millis(1), None),
+            Decision::TakeOver
+        );
     }
 
-    fn the_tools(until: i64) -> Lock {
-        let body = format!(r#"{{"owner":"ann@host:12","expiresAt":{until},"operation":"deploy"}}"#);
+    fn the_tools(until: Timestamp) -> Lock {
+        let body = format!(r#"{{"owner":"ann@host:12","expiresAt":{until:?},"operation":"deploy"}}"#);
         Lock::parse(body.as_bytes(), &key()).unwrap()
     }
 
@@ -274,7 +281,7 @@ mod tests {
     fn l4_a_lock_that_is_renewed_in_time_never_runs_out_under_its_run() {
         let mut lock = Lock::new(&holder("arn:me", "n"), NOW);
         for minute in 0..180 {
-            let now = NOW + minute * 60_000;
+            let now = NOW + Duration::from_mins(minute);
             let other =
                 decide(Some(&lock), &holder("arn:other", "m"), &key(), now, Some(("arn:me", Unknown)));
             assert!(matches!(other, Decision::Refuse(_)), "after {minute} minutes");
@@ -283,13 +290,13 @@ mod tests {
             }
             assert!(lock.is_of("arn:me", "n"));
         }
-        assert!(!lock.wants_renewal(NOW + 180 * 60_000 - 60_000));
+        assert!(!lock.wants_renewal(NOW + Duration::from_mins(179)));
     }
 
     #[test]
     fn l5_the_lock_of_an_ended_execution_is_free_at_once() {
         let lock = Lock::new(&holder("arn:dead", "n"), NOW);
-        for now in [NOW - HOLDS_FOR, NOW, NOW + 1, NOW + HOLDS_FOR] {
+        for now in [NOW - HOLDS_FOR, NOW, NOW + Duration::from_millis(1), NOW + HOLDS_FOR] {
             let found = decide(Some(&lock), &holder("arn:me", "m"), &key(), now, Some(("arn:dead", Ended)));
             assert_eq!(found, Decision::TakeOver);
         }
@@ -299,10 +306,11 @@ mod tests {
     fn l9_clocks_may_differ_by_a_minute_where_an_expiry_is_judged() {
         let lock = the_tools(NOW);
         let at = |now| decide(Some(&lock), &holder("arn:me", "m"), &key(), now, None);
-        for behind_or_ahead in [-SKEW, -1, 0, 1, SKEW] {
-            assert!(matches!(at(NOW + behind_or_ahead), Decision::Refuse(_)), "{behind_or_ahead}");
+        let millisecond = Duration::from_millis(1);
+        for now in [NOW - SKEW, NOW - millisecond, NOW, NOW + millisecond, NOW + SKEW] {
+            assert!(matches!(at(now), Decision::Refuse(_)), "{now:?}");
         }
-        assert_eq!(at(NOW + SKEW + 1), Decision::TakeOver);
+        assert_eq!(at(NOW + SKEW + Duration::from_millis(1)), Decision::TakeOver);
     }
 
     #[test]
@@ -311,12 +319,12 @@ mod tests {
         let at = |now, liveness| {
             decide(Some(&lock), &holder("arn:me", "m"), &key(), now, Some(("arn:other", liveness)))
         };
-        let passed = NOW + HOLDS_FOR + SKEW + 1;
-        for now in [NOW, passed - 1, passed, passed + 100 * HOLDS_FOR] {
-            assert!(matches!(at(now, Running), Decision::Refuse(_)), "{now}");
-            assert_eq!(at(now, Ended), Decision::TakeOver, "{now}");
+        let passed = NOW + HOLDS_FOR + SKEW + Duration::from_millis(1);
+        for now in [NOW, passed - Duration::from_millis(1), passed, passed + 100 * HOLDS_FOR] {
+            assert!(matches!(at(now, Running), Decision::Refuse(_)), "{now:?}");
+            assert_eq!(at(now, Ended), Decision::TakeOver, "{now:?}");
         }
-        assert!(matches!(at(passed - 1, Unknown), Decision::Refuse(_)));
+        assert!(matches!(at(passed - Duration::from_millis(1), Unknown), Decision::Refuse(_)));
         assert_eq!(at(passed, Unknown), Decision::TakeOver);
     }
 
@@ -364,14 +372,14 @@ mod tests {
     fn a_lock_has_the_tools_form_and_ours() {
         let lock = Lock::new(&holder("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"), NOW);
         let expected = serde_json::json!({
-            "formatVersion": 1, "owner": "cdkd@e1", "timestamp": NOW, "expiresAt": NOW + 1_800_000, "operation": "deploy",
+            "formatVersion": 1, "owner": "cdkd@e1", "timestamp": NOW, "expiresAt": NOW + Duration::from_secs(1800), "operation": "deploy",
             "execution": "arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "nonce": "n",
         });
         assert_eq!(lock.to_bytes(), expected.to_string().as_bytes());
         assert!(lock.is_of("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "n"));
         assert!(!lock.is_of("arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1", "m"));
         assert!(!lock.wants_renewal(NOW + HOLDS_FOR / 3));
-        assert!(lock.wants_renewal(NOW + HOLDS_FOR / 3 + 1));
+        assert!(lock.wants_renewal(NOW + HOLDS_FOR / 3 + Duration::from_millis(1)));
     }
 
     #[test]
@@ -383,7 +391,7 @@ mod tests {
             (4_102_444_800_000, "2100-01-01 00:00:00 UTC"),
         ];
         for (millis, text) in table {
-            assert_eq!(format_time(millis), text);
+            assert_eq!(format_time(Timestamp::from_millis(millis)), text);
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{RecordKey, Region, RoleArn};
 use crate::schema;
+use crate::timestamp::Timestamp;
 use crate::value::same;
 
 /// The version of the records that cdkd writes.
@@ -95,7 +96,7 @@ pub struct Record {
     #[serde(flatten)]
     unknown: Object,
     /// The command line tool writes this field last.
-    last_modified: Field<i64>,
+    last_modified: Field<Timestamp>,
 }
 
 /// A resource that a replacement left behind, or that AWS refused to delete, in the form of a record.
@@ -173,7 +174,7 @@ pub struct Deploy {
     pub app: Option<AppMembership>,
     /// The alarms that deploys of the stack watch.
     pub rollback_triggers: Option<RollbackTriggers>,
-    /// When the stack expires, in milliseconds since 1970.
+    /// When the stack expires, in milliseconds since 1970. See also [`Self::expiry`].
     pub expires_at: Option<i64>,
     /// The fields of later versions of cdkd.
     #[serde(flatten)]
@@ -181,6 +182,11 @@ pub struct Deploy {
 }
 
 impl Deploy {
+    /// Returns when the stack expires.
+    pub fn expiry(&self) -> Option<Timestamp> {
+        self.expires_at.map(Timestamp::from_millis)
+    }
+
     /// Returns the id under which [`Self::left_over`] lists the pending deletes of a logical id.
     pub fn pending_id(logical_id: &str) -> String {
         format!("{logical_id}#")
@@ -209,14 +215,14 @@ impl Record {
         self.deploy().is_some_and(|deploy| deploy.is_staged)
     }
 
-    /// See [`Deploy::expires_at`].
-    pub fn expires_at(&self) -> Option<i64> {
-        self.deploy.get()?.expires_at
+    /// Returns when the stack expires.
+    pub fn expiry(&self) -> Option<Timestamp> {
+        self.deploy.get()?.expiry()
     }
 
-    pub fn set_expiry(&mut self, expires_at: i64) {
+    pub fn set_expiry(&mut self, expires_at: Timestamp) {
         if let Some(deploy) = self.deploy() {
-            self.set_deploy(&Deploy { expires_at: Some(expires_at), ..deploy });
+            self.set_deploy(&Deploy { expires_at: Some(expires_at.as_millis()), ..deploy });
         }
     }
 
@@ -493,13 +499,13 @@ impl Record {
         self.deploy.get().map_or_else(|| self.is_empty(), |deploy| !deploy.deployed)
     }
 
-    /// Sets the time of the last write, in milliseconds since 1970.
-    pub fn touch(&mut self, now: i64) {
+    /// Sets the time of the last write.
+    pub fn touch(&mut self, now: Timestamp) {
         self.last_modified.set(Some(now));
     }
 
-    /// Returns the time of the last write, in milliseconds since 1970.
-    pub fn last_modified(&self) -> Option<i64> {
+    /// Returns the time of the last write.
+    pub fn written_at(&self) -> Option<Timestamp> {
         self.last_modified.get().copied()
     }
 
@@ -755,7 +761,7 @@ mod tests {
         let mut sorted = written(&record);
         sorted.sort_all_objects();
         let mut other = Record::parse(sorted.to_string().replace("1.10", "1.1").as_bytes(), &key()).unwrap();
-        other.touch(5);
+        other.touch(Timestamp::from_millis(5));
         assert!(record.says_the_same(&other));
         other.set_outputs(Map::new(), &[]);
         assert!(!record.says_the_same(&other));

@@ -193,7 +193,7 @@ impl StackRecords {
         self.stored.insert(path.to_owned(), record.clone());
         if path.is_empty() {
             self.record.locate(&self.root);
-            if let Some(at) = record.last_modified() {
+            if let Some(at) = record.written_at() {
                 self.record.touch(at);
             }
         } else {

@@ -53,7 +53,7 @@ impl Bench {
         match step {
             "write" => records::put(&self.invocation, 0..self.count, "first", |_, _| {}).await,
             "change" => {
-                let stamp = settings::now().to_string();
+                let stamp = settings::now().as_millis().to_string();
                 // An export changes too, so that the next batch of events has to write the index.
                 let change = |number, record: &mut Value| record["outputs"][export(number, 0)] = json!(stamp);
                 records::put(&self.invocation, 0..CHANGED.min(self.count), &stamp, change).await

@@ -5,6 +5,7 @@ use cdkd_core::schema;
 use cdkd_core::services::Operation;
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{Change, PendingDelete, ResourceState};
+use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::{Q, Run};
@@ -16,9 +17,9 @@ impl Run {
         TimeBudget {
             key: self.key().clone(),
             nonce: self.holder().nonce,
-            ends: i64::MAX,
+            ends: Timestamp::from_millis(i64::MAX),
             acting_role: String::new(),
-            in_use_until: 0,
+            in_use_until: Timestamp::from_millis(0),
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cdkd_core::protocol::fence::Lease;
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::protocol::step::Effect;
+use cdkd_core::timestamp::Timestamp;
 
 use super::{Run, Step};
 use crate::world::World;
@@ -16,8 +17,8 @@ impl Run {
             execution: self.execution.clone(),
             nonce: self.holder().nonce,
             invocation: format!("{}/{}", self.execution, self.invocations),
-            deadline: self.deadline,
-            wait_until: i64::MAX,
+            deadline: Timestamp::from_millis(self.deadline),
+            wait_until: Timestamp::from_millis(i64::MAX),
             stack_id: "id".into(),
         }
     }
@@ -41,8 +42,8 @@ impl Run {
             return;
         }
         let lease = self.lease();
-        let (_, until) = lease.renew(world.now);
-        self.memory.until = Some(until);
+        let (_, until) = lease.renew(Timestamp::from_millis(world.now));
+        self.memory.until = Some(until.as_millis());
         for entries in world.journals.get_mut(&key).into_iter().flat_map(BTreeMap::values_mut) {
             let fences = |entry: &Entry| matches!(entry, Entry::Fence { invocation, .. } if *invocation == lease.invocation);
             if entries.iter().any(fences) {

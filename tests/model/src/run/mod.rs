@@ -505,7 +505,7 @@ impl Run {
                 self.memory.found = entered.found;
                 self.memory.now = entered.now;
                 self.memory.next = entered.next;
-                self.memory.until = Some(entered.until);
+                self.memory.until = Some(entered.until.as_millis());
             }
             (Some(Step::Intent), Output::Looked(looked)) => {
                 let looked = looked.into_iter().next().unwrap_or_default();

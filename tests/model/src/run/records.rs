@@ -30,6 +30,7 @@ use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{Change, Deploy, Provenance, Record, ResourceState, RetiredExports};
 use cdkd_core::template::Reads;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::{Node, Piece, Reason, Text};
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Map, Value, json};
@@ -117,7 +118,7 @@ impl Run {
             if all && let Some(record) = &mut record {
                 // The record is written even if it has not changed. Its `ETag` is then another one, so late
                 // writes of earlier invocations fail.
-                record.touch(record.last_modified().unwrap_or(0) + 1);
+                record.touch(Timestamp::from_millis(record.last_modified().unwrap_or(0) + 1));
             }
             let key = self.records().key_of(&path);
             let new = record.clone().map(Print::new);

@@ -48,7 +48,7 @@ impl Run {
             {
                 self.memory.next = number + 1;
                 // An invocation that waits for others does nothing that anybody would have to wait for.
-                self.memory.until = Some(*deadline).filter(|until| *until > world.now);
+                self.memory.until = Some(deadline.as_millis()).filter(|until| *until > world.now);
             }
             return Some(reply);
         }

@@ -13,6 +13,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::run::queue::waves::STACKS_PER_WAVE;
 use cdkd_core::run::steps::finish;
 use cdkd_core::run::steps::rules::Rules;
+use cdkd_core::timestamp::Timestamp;
 use futures::channel::oneshot;
 use futures::future::{AbortHandle, Abortable};
 use serde::{Deserialize, Serialize};
@@ -185,7 +186,12 @@ pub async fn invoke(function: &str, payload: Value, execution: Option<&str>) -> 
     let limit = time_limit(function, lambda.tuning());
     let deadline = runtime::now() + i64::from(limit) * 1000;
     let (aws, settings) = lambda.clients(function);
-    let invocation = Invocation::new(aws, settings, deadline, lambda.invocations.get().to_string());
+    let invocation = Invocation::new(
+        aws,
+        settings,
+        Timestamp::from_millis(deadline),
+        lambda.invocations.get().to_string(),
+    );
     let mut handler = handle(function, payload, invocation);
     let caller = Rc::new(caller);
     let (sender, receiver) = oneshot::channel();

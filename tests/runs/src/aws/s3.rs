@@ -7,6 +7,7 @@ use cdkd_aws::store::s3::{ObjectApi, Range, Read, Response, Version, VersionPage
 use cdkd_aws::store::{Condition, Listed, Object};
 use cdkd_core::digest::Digest;
 use cdkd_core::scrub::inventory::StoredObject;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_http::Failure;
 
 use super::faults::{self, Target, failure};
@@ -81,7 +82,7 @@ impl Buckets {
         let etag = format!("\"{}\"", &Digest::of(&body).to_string()[..32]);
         let object = Object {
             etag: etag.clone(),
-            last_modified: runtime::now() / 1000 * 1000,
+            last_modified: Timestamp::from_millis(runtime::now() / 1000 * 1000),
             nonce: nonce.map(str::to_owned),
             version: (bucket == STATE_BUCKET).then(|| (self.versions + 1).to_string()),
             body,

@@ -10,6 +10,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{self, Before, EntryKey, KEPT_REVISIONS, RunKind};
 use cdkd_core::revision::log::{self, Log, LogKey, LoggedRun, completion_marker};
 use cdkd_core::run::documents::history::StoredEntry;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_test_support::{LocalAws, REGION};
 use serde_json::{Value, json};
 
@@ -151,10 +152,19 @@ impl<'a> PlantedApp<'a> {
         }
 
         let owner = self.run.owner.clone().unwrap_or_default();
-        let key = LogKey { at: entry.at, kind: RunKind::Deploy, owner, run: entry.run.clone() };
+        let key = LogKey {
+            at: Timestamp::from_millis(entry.at),
+            kind: RunKind::Deploy,
+            owner,
+            run: entry.run.clone(),
+        };
         put(self.aws, &key.place(PREFIX), summary.to_string().as_bytes())?;
         if !has_failed {
-            put(self.aws, &completion_marker(PREFIX, &entry.run, entry.at + 500), b"{}")?;
+            put(
+                self.aws,
+                &completion_marker(PREFIX, &entry.run, Timestamp::from_millis(entry.at + 500)),
+                b"{}",
+            )?;
         }
         Ok(())
     }

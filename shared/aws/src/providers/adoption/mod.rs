@@ -30,6 +30,7 @@ use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::cloudformation_only::APPLICATION;
 use cdkd_core::template::for_cloudformation::{StackProtection, macros, pins, probes};
 use cdkd_core::template::yaml;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 use futures::future::LocalBoxFuture;
 use serde_json::{Map, Value, json};
@@ -38,6 +39,7 @@ pub use self::retain::Retention;
 use crate::clients::failure::Failure;
 use crate::clients::{self, ec2};
 use crate::references::cloudformation::{CloudFormation, existing, is_missing};
+use crate::system::from_sdk;
 use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// How many requests are under way at once.
@@ -337,9 +339,9 @@ fn fetched<'s>(stack: &'s Stack, template: &'s Value) -> impl Iterator<Item = (&
     })
 }
 
-/// Returns when a stack was last updated, in milliseconds since 1970, or 0 if it was only created.
-fn updated_at(stack: &Stack) -> i64 {
-    stack.last_updated_time().and_then(|time| time.to_millis().ok()).unwrap_or_default()
+/// Returns when a stack was last updated, or 0 if it was only created.
+fn updated_at(stack: &Stack) -> Timestamp {
+    stack.last_updated_time().and_then(|time| from_sdk(*time)).unwrap_or_default()
 }
 
 fn status(stack: &Stack) -> &str {

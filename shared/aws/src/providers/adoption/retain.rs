@@ -156,7 +156,7 @@ impl<'r> Retention<'r> {
         let Some(batch) = probing.advance(wanted, template)? else { return Ok(false) };
 
         // The name of a deleted secret is not free at once, so each try has another.
-        let name = attribute_store::name(&format!("{stack_id} {}", settings::now()));
+        let name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
         // A template that is refused counts like an update that fails: the stack does not get the probes.
         update.begin(&probes::with(template, &batch, &name)).await?;
         probing.note_sent(batch);

@@ -11,6 +11,7 @@ use aws_sdk_cloudformation::types::{
     Capability, ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, Parameter, ResourceAttribute,
     ResourceChange, ResourceChangeDetail, Stack,
 };
+use cdkd_core::arn::Arn;
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::run::Run;
 use cdkd_core::template::for_cloudformation::{is_no_change, pins, probes, retained, texts};
@@ -196,7 +197,7 @@ impl Update<'_> {
     async fn preview(&self, template: &Value) -> Result<Preview> {
         let create =
             self.client.create_change_set().stack_name(self.id()).change_set_type(ChangeSetType::Update);
-        let create = create.change_set_name(format!("cdkd-adopt-{}", settings::now()));
+        let create = create.change_set_name(format!("cdkd-adopt-{}", settings::now().as_millis()));
         let create = match self.source(template).await? {
             TemplateSource::Body(body) => create.template_body(body),
             TemplateSource::Url(url) => create.template_url(url),
@@ -222,7 +223,13 @@ impl Update<'_> {
     }
 
     async fn explain(&self, change_set: &str, reason: String) -> Result<Refusal> {
-        let region = self.id().split(':').nth(3).unwrap_or_default().parse()?;
+        let Some(region) = Arn::parse(self.id()).and_then(|arn| arn.parsed_region()) else {
+            return Err(Error::new(
+                Code::InvalidInput,
+                format!("the stack id `{}` names no region", self.id()),
+            ));
+        };
+
         let operation = FailedOperation { region: &region, stack: self.id(), change_set: Some(change_set) };
         Ok(Refusal(self.cloudformation.aws.own_service_apis().explain(operation, reason).await))
     }

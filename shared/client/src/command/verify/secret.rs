@@ -1,18 +1,21 @@
 //! Checks that the secret of a sample app has reached its function, and nothing that cdkd stores.
 
+use std::time::Duration;
+
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::local::FUNCTION;
 use cdkd_core::name::RecordKey;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Secret;
 
 use super::compare;
 
-/// By how many seconds the clock of this machine may be ahead of that of AWS, which accepts requests with such a difference.
-const CLOCK_SKEW: i64 = 15 * 60;
+/// By how much the clock of this machine may be ahead of that of AWS, which accepts requests with such a difference.
+const CLOCK_SKEW: Duration = Duration::from_mins(15);
 
 /// `began` is the time of the first deploy, in milliseconds since 1970.
-pub async fn search(client: &Client, stack: &str, began: i64) -> Result<()> {
+pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()> {
     let unexpected = |message: String| Error::of(Code::Unexpected, message);
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let physical_id = |construct: &str| {
@@ -29,7 +32,7 @@ pub async fn search(client: &Client, stack: &str, began: i64) -> Result<()> {
     if function["Environment"]["Variables"]["PASSWORD"] != plaintext {
         return Err(unexpected("the function has not got the secret".to_owned()));
     }
-    let places = client.places_with(&plaintext, began / 1000 - CLOCK_SKEW).await?;
+    let places = client.places_with(&plaintext, (began - CLOCK_SKEW).as_secs()).await?;
     if places.is_empty() {
         return Ok(());
     }

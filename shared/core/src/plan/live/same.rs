@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use crate::arn::Arn;
 use crate::json;
 use crate::schema;
 
@@ -78,7 +79,7 @@ fn names_same(name: &str, arn: &str) -> bool {
     }
     // Only KMS knows to which key an alias belongs.
     let is_key = name.starts_with("alias/") && arn.contains(":kms:");
-    let is_account = arn.split(':').nth(4) == Some(name) && arn.ends_with(":root");
+    let is_account = Arn::parse(arn).is_some_and(|arn| arn.account == name) && arn.ends_with(":root");
     let ends = arn.strip_suffix(name).is_some_and(|before| before.ends_with([':', '/']));
     is_key || is_account || is_api || ends
 }

@@ -1,5 +1,7 @@
 //! This module carries a call from its stored intent to its stored outcome.
 
+use std::time::Duration;
+
 use serde_json::{Map, Value};
 
 use super::outcome::{completed, failed_update, put_states, remnant};
@@ -15,18 +17,21 @@ use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResul
 use crate::schedule::backoff;
 use crate::services::Operation;
 use crate::state::{Change, PendingDelete};
+use crate::timestamp::{Timestamp, millis};
 use crate::{plan, schema};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
 const READS: u32 = 5;
 /// How often a call that may have arrived is sent again if it is denied.
 const DENIALS: u32 = 2;
-/// The first wait for an outcome, in milliseconds. Each wait is 1.5 times as long as the one before, up to
+/// The first wait for an outcome. Each wait is 1.5 times as long as the one before, up to
 /// `LAST_POLL`.
-const FIRST_POLL: u64 = 100;
-const LAST_POLL: u64 = 250;
-/// The margin for clocks that differ when a request is looked for by its time, in milliseconds (requirement L9).
-const CLOCK_SKEW: i64 = 60_000;
+const FIRST_POLL: Duration = Duration::from_millis(100);
+const LAST_POLL: Duration = Duration::from_millis(250);
+/// The longest wait that a hint of Cloud Control can cause.
+const LONGEST_HINT: Duration = Duration::from_secs(30);
+/// The margin for clocks that differ when a request is looked for by its time (requirement L9).
+const CLOCK_SKEW: Duration = Duration::from_mins(1);
 
 /// How a call with a stored intent ended.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,18 +118,24 @@ enum Carrying {
 struct Asked {
     request_token: String,
     identifier: Option<String>,
-    wait: u64,
+    wait: Duration,
     /// How many times in a row the status could not be read.
     silent: u32,
-    /// How many times the resource was read before its create has ended, and when it is read next, in
-    /// milliseconds since 1970.
+    /// How many times the resource was read before its create has ended, and when it is read next.
     early_reads: u32,
-    next_early_read: i64,
+    next_early_read: Timestamp,
 }
 
 impl Asked {
     fn new(request_token: String, identifier: Option<String>) -> Self {
-        Self { request_token, identifier, wait: FIRST_POLL, silent: 0, early_reads: 0, next_early_read: 0 }
+        Self {
+            request_token,
+            identifier,
+            wait: FIRST_POLL,
+            silent: 0,
+            early_reads: 0,
+            next_early_read: Timestamp::EPOCH,
+        }
     }
 }
 
@@ -147,7 +158,7 @@ impl Carry {
     }
 
     /// Continues a call that an earlier invocation has left open.
-    pub fn resume(budget: TimeBudget, open: &Open, now: i64) -> Self {
+    pub fn resume(budget: TimeBudget, open: &Open, now: Timestamp) -> Self {
         let new = Self::send(budget, open.intent.clone());
         match next_recovery_step(open, now) {
             RecoveryStep::Poll { request_token } => {
@@ -163,7 +174,7 @@ impl Carry {
         Next::go(Self { doing, ..self }, effect)
     }
 
-    fn is_late(&self, now: i64) -> bool {
+    fn is_late(&self, now: Timestamp) -> bool {
         now >= self.budget.ends
     }
 
@@ -176,7 +187,7 @@ impl Carry {
         self.on(Carrying::Sending { tries }, send)
     }
 
-    fn no_response(mut self, now: i64, refused: Refused, tries: u32) -> Next<Self> {
+    fn no_response(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
         let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < DENIALS;
@@ -191,7 +202,7 @@ impl Carry {
         if tries >= TRIES {
             return Next::failed(refused.error);
         }
-        self.on(Carrying::PausingToSend { tries }, Effect::Pause { millis: backoff(tries), jitter: true })
+        self.on(Carrying::PausingToSend { tries }, Effect::Pause { duration: backoff(tries), jitter: true })
     }
 
     /// Notes that the provider has accepted the call, or has begun its next stage.
@@ -209,13 +220,13 @@ impl Carry {
     }
 
     fn pause(self, asked: Asked) -> Next<Self> {
-        let pause = Effect::Pause { millis: asked.wait, jitter: false };
+        let pause = Effect::Pause { duration: asked.wait, jitter: false };
         self.on(Carrying::Pausing(asked), pause)
     }
 
     /// Takes the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
     /// never the call (requirement P1).
-    fn polled(mut self, now: i64, mut asked: Asked, response: ProviderResult<Progress>) -> Next<Self> {
+    fn polled(mut self, now: Timestamp, mut asked: Asked, response: ProviderResult<Progress>) -> Next<Self> {
         match response {
             Ok(mut progress) => {
                 asked.silent = 0;
@@ -228,18 +239,19 @@ impl Carry {
                     if progress.request_token != asked.request_token {
                         return self.accepted(progress);
                     }
-                    let pause = progress.retry_after.and_then(|at| u64::try_from(at - now).ok());
+                    let pause = progress.retry_after.filter(|at| *at >= now).map(|at| at.since(now));
                     asked.wait = pause.unwrap_or(FIRST_POLL);
                     return self.pause(asked);
                 }
                 // Cloud Control names the time at which a resource may be complete, and not when others can
                 // use it.
                 let hint = if self.may_be_used_early() { None } else { progress.retry_after };
-                let hint = hint.map_or(0, |at| at - now).clamp(0, 30_000);
-                asked.wait = (asked.wait * 3 / 2).min(LAST_POLL).max(u64::try_from(hint).unwrap_or(0));
+                let hint = hint.map_or(Duration::ZERO, |at| at.since(now)).min(LONGEST_HINT);
+                let longer = Duration::from_millis(millis(asked.wait).unsigned_abs() * 3 / 2);
+                asked.wait = longer.min(LAST_POLL).max(hint);
                 match asked.identifier.clone() {
                     Some(identifier) if now >= asked.next_early_read && self.may_be_used_early() => {
-                        asked.next_early_read = now + i64::try_from(backoff(asked.early_reads)).unwrap_or(0);
+                        asked.next_early_read = now + backoff(asked.early_reads);
                         asked.early_reads += 1;
                         let read = Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier };
                         self.on(Carrying::ReadingEarly(asked), read)
@@ -250,7 +262,7 @@ impl Carry {
             Err(refused) if refused.may_pass() => {
                 asked.silent += 1;
                 asked.wait = backoff(asked.silent);
-                let pause = Effect::Pause { millis: asked.wait, jitter: true };
+                let pause = Effect::Pause { duration: asked.wait, jitter: true };
                 self.on(Carrying::Pausing(asked), pause)
             }
             Err(refused) if refused.code == "RequestTokenNotFoundException" => {
@@ -398,7 +410,7 @@ impl Carry {
     /// (requirement P26).
     fn take_model(
         self,
-        now: i64,
+        now: Timestamp,
         identifier: String,
         tries: u32,
         response: ProviderResult<Option<Value>>,
@@ -422,12 +434,12 @@ impl Carry {
     }
 
     /// Returns the number of the next try and the pause before it, or `None` if the read is not repeated.
-    fn retry_read(&self, now: i64, may_pass: bool, tries: u32) -> Option<(u32, Effect)> {
+    fn retry_read(&self, now: Timestamp, may_pass: bool, tries: u32) -> Option<(u32, Effect)> {
         if !may_pass || tries >= READS || self.is_late(now) {
             return None;
         }
         let tries = tries + 1;
-        Some((tries, Effect::Pause { millis: backoff(tries), jitter: true }))
+        Some((tries, Effect::Pause { duration: backoff(tries), jitter: true }))
     }
 
     fn done(self, identifier: &str, attributes: Option<&Map<String, Value>>) -> Next<Self> {
@@ -497,7 +509,7 @@ impl Carry {
 impl Machine for Carry {
     type Output = Carried;
 
-    fn step(self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let doing = self.doing.clone();
         match doing {
             Carrying::Send => return self.try_to_send(0),

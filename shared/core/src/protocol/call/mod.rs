@@ -6,6 +6,7 @@
 //! call that a dead invocation left.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -27,6 +28,7 @@ use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
 use crate::state::Change;
+use crate::timestamp::Timestamp;
 
 mod carry;
 mod outcome;
@@ -36,27 +38,33 @@ mod verdict;
 
 /// How often a call is tried if AWS does not answer it.
 const TRIES: u32 = 12;
-/// How long a call is repeated while AWS throttles it, in milliseconds (requirement P7).
-const THROTTLED: i64 = 600_000;
-/// The longest pause before it is repeated, in milliseconds.
-const THROTTLED_PAUSE: u64 = 2000;
-/// How long it may take until a role or policy of this run is visible everywhere, in milliseconds (requirement P9).
-const PROPAGATION: i64 = 120_000;
-/// The same for one that others have made. It is older, and the call may just as well be wrong.
-const PROPAGATION_OF_OTHERS: i64 = 15_000;
-/// The pause between two tries until then, in milliseconds.
-const PROPAGATES: u64 = 1000;
-/// How long it may take until all services know a new resource, in milliseconds (requirement P29).
-const PROPAGATION_TIME: i64 = 60_000;
-/// The pause between two tries until then, in milliseconds.
-const PROPAGATION_POLL: u64 = 1000;
-/// How long a call is repeated while others change the same function or API, in milliseconds (requirement P17).
-const CONFLICTS: i64 = 240_000;
-/// How long Lambda may take to reactivate the handler of a custom resource, in milliseconds. Each invocation counts anew, so
-/// this has to be less than one has.
-const REACTIVATION: i64 = 180_000;
-/// The pause before a delete that something still in use has prevented, in milliseconds.
-const IN_USE: u64 = 10_000;
+
+/// For how long a failed call is repeated, and how long the pauses between its tries are at most.
+struct RetryPolicy {
+    timeout: Duration,
+    interval: Duration,
+}
+
+impl RetryPolicy {
+    const fn in_seconds(timeout: u64, interval: u64) -> Self {
+        Self { timeout: Duration::from_secs(timeout), interval: Duration::from_secs(interval) }
+    }
+}
+
+/// AWS throttles the call (requirement P7).
+const THROTTLING: RetryPolicy = RetryPolicy::in_seconds(600, 2);
+/// A role or policy of this run is not visible everywhere yet (requirement P9).
+const IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(120, 1);
+/// The same for a role or policy that others have made. It is older, and the call may just as well be wrong.
+const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
+/// Not all services know a new resource yet (requirement P29).
+const RESOURCE_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(60, 1);
+/// Others change the same function or API (requirement P17).
+const CONFLICT: RetryPolicy = RetryPolicy::in_seconds(240, 5);
+/// Lambda reactivates the handler of a custom resource. Each invocation counts anew, so the timeout has to be less than one has.
+const REACTIVATION: RetryPolicy = RetryPolicy::in_seconds(180, 5);
+/// The pause before a delete is repeated whose resource is still in use.
+const IN_USE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A call that is to be made.
 #[derive(Clone, Debug, PartialEq)]
@@ -130,13 +138,13 @@ pub struct TimeBudget {
     pub key: RecordKey,
     /// The nonce of the run's lock.
     pub nonce: String,
-    /// When no new call is started any more, in milliseconds since 1970.
-    pub ends: i64,
+    /// When no new call is started any more.
+    pub ends: Timestamp,
     /// The name of the role with which Cloud Control acts.
     pub acting_role: String,
-    /// Until when a delete is repeated while something still uses the resource, in milliseconds since 1970
+    /// Until when a delete is repeated while something still uses the resource
     /// (requirement P27).
-    pub in_use_until: i64,
+    pub in_use_until: Timestamp,
 }
 
 /// How a call or step ended.
@@ -155,7 +163,7 @@ pub enum End {
 pub struct Call {
     budget: TimeBudget,
     request: Request,
-    began: Option<i64>,
+    began: Option<Timestamp>,
     tries: u32,
     doing: Calling,
 }
@@ -181,7 +189,7 @@ impl Call {
         Next::go(self, turn)
     }
 
-    fn intent(&self, now: i64, attempt: u64) -> Intent {
+    fn intent(&self, now: Timestamp, attempt: u64) -> Intent {
         let request = &self.request;
         let TimeBudget { nonce, key, .. } = &self.budget;
         let stack = key.stack.as_str();
@@ -227,7 +235,7 @@ impl Call {
         }
     }
 
-    fn carrying(self, now: i64, next: Next<Carry>) -> Next<Self> {
+    fn carrying(self, now: Timestamp, next: Next<Carry>) -> Next<Self> {
         match next {
             Next::Go(carry, effects) => {
                 Next::Go(Self { doing: Calling::Carrying(Box::new(carry)), ..self }, effects)
@@ -240,7 +248,7 @@ impl Call {
     }
 
     /// Tries a failed call again if that may help, and fails with its error otherwise.
-    fn again(mut self, now: i64, error: Error) -> Next<Self> {
+    fn again(mut self, now: Timestamp, error: Error) -> Next<Self> {
         self.tries += 1;
         let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
         // If the resource itself is gone, it does not help to wait for what it depends on.
@@ -254,28 +262,35 @@ impl Call {
             has_new_dependencies: self.request.has_new_dependencies && !is_gone,
             acting_role: &self.budget.acting_role,
         };
-        let lasts = now - self.began.unwrap_or(now);
-        let millis = match again(code, error.message(), call) {
-            Again::Throttled if lasts < THROTTLED => backoff(self.tries).min(THROTTLED_PAUSE),
+        let elapsed = now.since(self.began.unwrap_or(now));
+        let duration = match again(code, error.message(), call) {
+            Again::Throttled if elapsed < THROTTLING.timeout => backoff(self.tries).min(THROTTLING.interval),
             Again::Busy if self.tries < TRIES => backoff(self.tries),
             // Most conflicts are over in a moment.
-            Again::Conflict if lasts < CONFLICTS => backoff(self.tries - 1).min(5000) / 2,
-            Again::Propagating if lasts < PROPAGATION => PROPAGATES,
-            Again::MayPropagate if lasts < PROPAGATION_OF_OTHERS => PROPAGATES,
-            Again::Inactive if lasts < REACTIVATION => backoff(self.tries).min(5000),
-            Again::NotKnownYet if lasts < PROPAGATION_TIME => PROPAGATION_POLL,
-            Again::InUse if now < self.budget.in_use_until => IN_USE,
+            Again::Conflict if elapsed < CONFLICT.timeout => {
+                backoff(self.tries - 1).min(CONFLICT.interval) / 2
+            }
+            Again::Propagating if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
+            Again::MayPropagate if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
+                FOREIGN_IAM_PROPAGATION.interval
+            }
+            Again::Inactive if elapsed < REACTIVATION.timeout => {
+                backoff(self.tries).min(REACTIVATION.interval)
+            }
+            Again::NotKnownYet if elapsed < RESOURCE_PROPAGATION.timeout => RESOURCE_PROPAGATION.interval,
+            Again::InUse if now < self.budget.in_use_until => IN_USE_INTERVAL,
             _ => return Next::failed(error),
         };
+
         self.doing = Calling::Pausing;
-        Next::go(self, Effect::Pause { millis, jitter: true })
+        Next::go(self, Effect::Pause { duration, jitter: true })
     }
 }
 
 impl Machine for Call {
     type Output = End;
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
+    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.doing.clone() {
             Calling::Starting => self.start(),
             Calling::Carrying(carry) => self.carrying(now, carry.step(now, replies)),
@@ -335,11 +350,11 @@ impl Recover {
     }
 }
 
-/// Whether a step fails because its call has failed, `lasts` milliseconds after it was sent. Otherwise the step makes another one.
-fn is_final(error: &Error, intent: &Intent, lasts: i64, is_in_time: bool, acting_role: &str) -> bool {
+/// Whether a step fails because its call has failed, `elapsed` after it was sent. Otherwise the step makes another one.
+fn is_final(error: &Error, intent: &Intent, elapsed: Duration, is_in_time: bool, acting_role: &str) -> bool {
     let operation = intent.operation;
     let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
-    let is_fresh = lasts < PROPAGATION;
+    let is_fresh = elapsed < IAM_PROPAGATION.timeout;
     let call = FailedCall {
         is_delete: operation == Operation::Delete,
         has_new_permissions: is_fresh,
@@ -353,8 +368,8 @@ fn is_final(error: &Error, intent: &Intent, lasts: i64, is_in_time: bool, acting
     match again(code, error.message(), call) {
         Again::No => true,
         Again::InUse => !is_in_time,
-        Again::Throttled => lasts >= THROTTLED,
-        Again::Inactive => lasts >= REACTIVATION,
+        Again::Throttled => elapsed >= THROTTLING.timeout,
+        Again::Inactive => elapsed >= REACTIVATION.timeout,
         _ => !is_fresh,
     }
 }
@@ -362,8 +377,8 @@ fn is_final(error: &Error, intent: &Intent, lasts: i64, is_in_time: bool, acting
 impl Machine for Recover {
     type Output = End;
 
-    fn step(mut self, now: i64, replies: Vec<Reply>) -> Next<Self> {
-        let lasts = now - self.open.intent.at;
+    fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
+        let elapsed = now.since(self.open.intent.at);
         let is_in_time = now < self.budget.in_use_until;
         let running = self.carry.take();
         let carry = running.map_or_else(|| Carry::resume(self.budget.clone(), &self.open, now), |open| *open);
@@ -372,7 +387,7 @@ impl Machine for Recover {
             Next::End(Ok(Carried::Unfinished)) => Next::End(Ok(End::Unfinished)),
             Next::End(Ok(Carried::Failed(error) | Carried::FailedOnRecord(error)))
                 if self.may_fail
-                    && is_final(&error, &self.open.intent, lasts, is_in_time, &self.budget.acting_role) =>
+                    && is_final(&error, &self.open.intent, elapsed, is_in_time, &self.budget.acting_role) =>
             {
                 Next::failed(error)
             }

@@ -131,6 +131,7 @@ mod tests {
     use crate::protocol::journal::{RecoveryStep, next_recovery_step};
     use crate::provider::Open;
     use crate::state::Record;
+    use crate::timestamp::Timestamp;
     use serde_json::json;
 
     #[test]
@@ -222,7 +223,12 @@ mod tests {
         for operation in [Operation::Create, Operation::Update, Operation::Delete] {
             let intent = Intent { operation, ..update.clone() };
             let open = Open { intent, request_token: None, identifier: None };
-            assert_eq!(next_recovery_step(&open, i64::MAX), RecoveryStep::SendAgain, "{}", operation.name());
+            assert_eq!(
+                next_recovery_step(&open, Timestamp::from_millis(i64::MAX)),
+                RecoveryStep::SendAgain,
+                "{}",
+                operation.name()
+            );
         }
     }
 }

@@ -10,16 +10,16 @@ use crate::provider::{Progress, ProviderResult, Refused, Status};
 use crate::services::Operation;
 use crate::state::ResourceState;
 
-const NOW: i64 = 1_796_070_352_000;
+const NOW: Timestamp = Timestamp::from_millis(1_796_070_352_000);
 
 fn budget() -> TimeBudget {
     let key = RecordKey::parse("Web", "us-east-1").unwrap();
     TimeBudget {
         key,
         nonce: "n".into(),
-        ends: NOW + 60_000,
+        ends: NOW + Duration::from_secs(60),
         acting_role: "cdkd-exec".into(),
-        in_use_until: NOW + 60_000,
+        in_use_until: NOW + Duration::from_secs(60),
     }
 }
 
@@ -97,8 +97,8 @@ fn play_and<M: Machine>(
                     (name, Reply::Done)
                 }
                 Effect::WaitForTurn { .. } => (String::new(), Reply::Done),
-                Effect::Pause { millis, .. } => {
-                    now += i64::try_from(millis).unwrap();
+                Effect::Pause { duration, .. } => {
+                    now += duration;
                     (String::new(), Reply::Done)
                 }
                 Effect::Send(intent) => {
@@ -425,14 +425,14 @@ fn nothing_starts_when_the_slice_is_over_and_what_runs_is_left() {
     let over = TimeBudget { ends: NOW, ..budget() };
     let (said, end) = play(Call::new(over, request(Operation::Delete)), vec![]);
     assert_eq!((said.len(), end), (0, Ok(End::Unfinished)));
-    let soon = TimeBudget { ends: NOW + 50, ..budget() };
+    let soon = TimeBudget { ends: NOW + Duration::from_millis(50), ..budget() };
     let script = vec![progress(Status::InProgress, None)];
     let (said, end) = play(Call::new(soon, request(Operation::Delete)), script);
     assert_eq!((said.last().unwrap().as_str(), end), ("accepted", Ok(End::Unfinished)));
 }
 
 /// Returns a call that is about to store its intent at the time `at`.
-fn storing(operation: Operation, at: i64) -> (Call, Vec<Effect>) {
+fn storing(operation: Operation, at: Timestamp) -> (Call, Vec<Effect>) {
     let start = Call::new(budget(), request(operation)).step(NOW, vec![]);
     let Next::Go(call, _) = start else { panic!("waits for its turn") };
     let Next::Go(call, _) = call.step(NOW, vec![Reply::Done]) else { panic!("asks for a number") };
@@ -451,7 +451,7 @@ fn l4_whoever_lost_the_journal_calls_no_more() {
 
 #[test]
 fn p1_p10_what_a_dead_invocation_left_is_settled() {
-    let settled = |operation: Operation, token: Option<&str>, at: i64, script: Vec<Reply>| {
+    let settled = |operation: Operation, token: Option<&str>, at: Timestamp, script: Vec<Reply>| {
         let (_, effects) = storing(operation, at);
         let Some(Effect::Append(entries)) = effects.into_iter().next() else { panic!("stores") };
         let Some(Entry::Intent(intent)) = entries.into_iter().next() else { panic!("an intent") };
@@ -490,7 +490,7 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
         let (said, end) = settled(operation, token, NOW, script);
         assert_eq!((said.last().map(String::as_str), end), (Some(last), Ok(End::Done)), "{name}");
     }
-    let (said, end) = settled(Operation::Create, None, NOW - 36 * 60 * 60 * 1000, vec![]);
+    let (said, end) = settled(Operation::Create, None, NOW - Duration::from_hours(36), vec![]);
     assert_eq!((said.len(), end.unwrap_err().code()), (0, Code::UnknownOutcome));
     let (said, end) = settled(Operation::Update, Some("t"), NOW, vec![gone()]);
     assert_eq!((said.last().unwrap().as_str(), end), ("failed NotKnown+maybe changed", Ok(End::Done)));
@@ -498,7 +498,7 @@ fn p1_p10_what_a_dead_invocation_left_is_settled() {
 
 #[test]
 fn p10_a_create_that_aws_has_forgotten_is_found_by_its_identifier_and_its_mark() {
-    let (_, effects) = storing(Operation::Create, NOW - 36 * 60 * 60 * 1000);
+    let (_, effects) = storing(Operation::Create, NOW - Duration::from_hours(36));
     let Some(Effect::Append(entries)) = effects.into_iter().next() else { panic!("stores") };
     let Some(Entry::Intent(intent)) = entries.into_iter().next() else { panic!("an intent") };
     let marked =
@@ -521,7 +521,7 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
     let failure = |code: &str, message: &str| {
         crate::Error::new(crate::Code::ProvisioningFailed, message).detail("awsCode", code)
     };
-    let minutes = |number: i64| number * 60_000;
+    let minutes = Duration::from_mins;
     let table = [
         (Operation::Create, "NotStabilized", "the cluster did not start", minutes(20), true),
         (Operation::Create, "HandlerSilent", "the handler has not answered", minutes(60), true),
@@ -536,7 +536,7 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
     for (operation, code, message, lasts, expected) in table {
         let found =
             super::is_final(&failure(code, message), &intent("1", operation), lasts, true, "cdkd-exec");
-        assert_eq!(found, expected, "{operation:?} {code} after {lasts}");
+        assert_eq!(found, expected, "{operation:?} {code} after {lasts:?}");
     }
 
     let patch = Intent {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::arn::Arn;
 use crate::name::{Account, RecordKey};
 
 const FUNCTION: &str = "Fn::GetStackOutput";
@@ -75,7 +76,7 @@ impl ForeignStack<'_> {
     /// Returns `None` for a read in another account.
     fn read(&self, arguments: &Value) -> Option<ForeignRead> {
         let role = self.text(&arguments["RoleArn"]);
-        let account = role.as_deref().and_then(|arn| arn.split(':').nth(4));
+        let account = role.as_deref().and_then(Arn::parse).map(|arn| arn.account);
         if account.is_some_and(|account| account != self.account.as_str()) {
             return None;
         }

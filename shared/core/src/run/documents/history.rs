@@ -248,7 +248,7 @@ impl StoredEntry {
         let kind = if only_follows(stack) { RunKind::Follow } else { task.kind };
         Ok(Some((
             EntryKey {
-                at: stack.begun_at,
+                at: stack.begun_at.as_millis(),
                 occasion: kind,
                 before: before(stack),
                 run: config.run.name.clone(),

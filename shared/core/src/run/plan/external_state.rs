@@ -16,6 +16,7 @@ use crate::run::reports::destroy::{destinations, former_stacks};
 use crate::run::steps::watch::AlarmProblem;
 use crate::state::Record;
 use crate::state::lock::Lock;
+use crate::timestamp::Timestamp;
 
 /// When a plan is judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +65,8 @@ pub struct ExternalState<'s> {
     pub alarm: Option<Result<AlarmProblem>>,
     /// The response of the review function or why there is none, once [`Verdict::reviewer`](super::Verdict::reviewer) was asked.
     pub review: Option<Result<Value, String>>,
-    /// The time in milliseconds since 1970.
-    pub now: i64,
+    /// The time.
+    pub now: Timestamp,
 }
 
 impl RunPlan<'_> {

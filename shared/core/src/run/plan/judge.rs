@@ -220,7 +220,7 @@ impl Judge<'_> {
         if task.conditions.only_if_expired {
             for stack in &plan.stacks {
                 let key = stack.key();
-                let end = stack.record().deploy().and_then(|deploy| deploy.expires_at);
+                let end = stack.record().expiry();
                 if end.is_none_or(|end| end > external.now) {
                     self.verdict.refuse([Error::new(Code::PlanOutdated, format!("{key} has not expired"))]);
                 }

@@ -6,6 +6,7 @@
 //! keeps the order: that two runs never work on one stack is up to the locks alone.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,19 +17,20 @@ use crate::name::RecordKey;
 use crate::run::{RunOperation, document};
 use crate::state::lock::Liveness;
 use crate::text::format_time;
+use crate::timestamp::{Timestamp, whole_seconds};
 
 /// The shortest and the longest pause between two polls, in seconds.
-const PAUSES: (i64, i64) = (2, 60);
+const PAUSES: (u64, u64) = (2, 60);
 
-/// How long a run counts after its time is over, in milliseconds. It polls once more at the end of its time,
+/// How long a run counts after its time is over. It polls once more at the end of its time,
 /// and then it is gone, unless its document could not be removed.
-const GRACE: i64 = 5 * 60 * 1000;
+const GRACE: Duration = Duration::from_mins(5);
 
 /// The place of a run in line. Places sort in the order in which the runs were started.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
-    /// When the execution was started, by the clock of Step Functions, in milliseconds since 1970.
-    pub started: i64,
+    /// When the execution was started, by the clock of Step Functions.
+    pub started: Timestamp,
     /// The ARN of the execution.
     pub execution: String,
 }
@@ -41,14 +43,14 @@ impl Position {
 
     /// Returns the key of the run's document. Keys sort in the order of the places.
     pub fn key(&self, prefix: &str) -> String {
-        format!("{}{:015}/{}.json", Self::folder(prefix), self.started, self.execution)
+        format!("{}{:015}/{}.json", Self::folder(prefix), self.started.as_millis(), self.execution)
     }
 
     /// Reads the key of a document. Returns `None` for keys below another prefix that begins with this one.
     pub fn of_key(key: &str, prefix: &str) -> Option<Self> {
         let (started, document) = key.strip_prefix(&Self::folder(prefix))?.split_once('/')?;
         let execution = document.strip_suffix(".json").filter(|execution| !execution.contains('/'))?;
-        Some(Self { started: started.parse().ok()?, execution: execution.to_owned() })
+        Some(Self { started: Timestamp::from_millis(started.parse().ok()?), execution: execution.to_owned() })
     }
 }
 
@@ -60,10 +62,10 @@ pub struct WaitingRun {
     pub place: Position,
     pub operation: RunOperation,
     pub stacks: Vec<RecordKey>,
-    /// When the run asked for its stacks for the first time, in milliseconds since 1970.
-    pub since: i64,
+    /// When the run asked for its stacks for the first time.
+    pub since: Timestamp,
     /// When its time is over.
-    pub until: i64,
+    pub until: Timestamp,
     pub supersede: bool,
     /// The ARN of the execution that replaces this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -109,9 +111,9 @@ impl WaitingRun {
         operation: RunOperation,
         stacks: Vec<RecordKey>,
         timeout: LockTimeout,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
-        let until = now + i64::from(timeout.lock_wait_seconds) * 1000;
+        let until = now + Duration::from_secs(timeout.lock_wait_seconds.into());
         let supersede = timeout.supersede;
         Self {
             place,
@@ -127,7 +129,7 @@ impl WaitingRun {
     }
 
     /// Creates the document of a deploy that has yet to read its assembly. It may want any stack, so it counts only for a short time.
-    pub fn while_reading(place: Position, now: i64) -> Self {
+    pub fn while_reading(place: Position, now: Timestamp) -> Self {
         Self { until: now, ..Self::while_publishing(place, Vec::new(), now) }
     }
 
@@ -136,7 +138,7 @@ impl WaitingRun {
     }
 
     /// Creates the document of a deploy that has yet to publish its assets. It replaces no other run, because that may still fail.
-    pub fn while_publishing(place: Position, stacks: Vec<RecordKey>, now: i64) -> Self {
+    pub fn while_publishing(place: Position, stacks: Vec<RecordKey>, now: Timestamp) -> Self {
         let timeout = LockTimeout { lock_wait_seconds: LONGEST_WAIT, supersede: false };
         Self { is_publishing: true, ..Self::new(place, RunOperation::Deploy, stacks, timeout, now) }
     }
@@ -168,7 +170,7 @@ impl WaitingRun {
     }
 
     /// Whether this run has to wait for another one, if that one still runs.
-    pub fn is_behind(&self, other: &Self, now: i64) -> bool {
+    pub fn is_behind(&self, other: &Self, now: Timestamp) -> bool {
         // No run fails because of one that may have nothing to do with it.
         let may_want_the_same = other.is_reading() && now < self.until;
 
@@ -182,18 +184,18 @@ impl WaitingRun {
     /// Returns the time until the next poll, in seconds. It grows with the time waited so far, so that a day
     /// of waiting fits into the history of an execution (requirement F2). Only the first in line can get its stacks,
     /// so it polls more often.
-    fn pause(&self, is_first: bool, now: i64) -> u32 {
-        let waited = (now - self.since) / 1000;
+    fn pause(&self, is_first: bool, now: Timestamp) -> u32 {
+        let waited = now.since(self.since).as_secs();
         let pause = (waited / if is_first { 60 } else { 30 }).clamp(PAUSES.0, PAUSES.1);
         // The run polls once more when its time is over.
-        let left = (self.until - now + 999) / 1000;
+        let left = whole_seconds(self.until.since(now));
         u32::try_from(pause.min(left)).unwrap_or(1)
     }
 
     /// Creates the error for a run that does not wait any longer. `reason` says who has its stacks, or stands
     /// before it.
     fn out_of_time(&self, reason: &Error) -> Error {
-        let waited = (self.until - self.since) / 1000;
+        let waited = self.until.since(self.since).as_secs();
         let (message, more) = match waited {
             0 => (reason.message().to_owned(), "to wait in line, add `--wait-in-line SECONDS`"),
             _ => (
@@ -248,7 +250,7 @@ pub fn decide(
     others: &[WaitingRun],
     asked: &BTreeMap<Position, Liveness>,
     locked: Option<&Error>,
-    now: i64,
+    now: Timestamp,
 ) -> Turn {
     if let Some(by) = &own.superseded_by {
         return Turn::End(WaitingRun::superseded(by));
@@ -281,7 +283,7 @@ mod tests {
     fn waiting(stacks: &str, at: i64) -> WaitingRun {
         let keys: Vec<RecordKey> =
             stacks.split(' ').map(|stack| RecordKey::parse(stack, "us-east-1").unwrap()).collect();
-        let started = NOW - at * SECOND;
+        let started = Timestamp::from_millis(NOW - at * SECOND);
         let place = Position { started, execution: format!("{} at {at}", keys[0].stack) };
         let lock_timeout = LockTimeout { lock_wait_seconds: 600, supersede: false };
         WaitingRun::new(place, RunOperation::Deploy, keys, lock_timeout, started)
@@ -289,16 +291,22 @@ mod tests {
 
     /// Returns a run that comes now.
     fn newcomer(stacks: &str, lock_wait_seconds: u32, supersede: bool) -> WaitingRun {
-        let place = Position { started: NOW, execution: "me".into() };
+        let place = Position { started: Timestamp::from_millis(NOW), execution: "me".into() };
         let own = waiting(stacks, 0);
-        WaitingRun::new(place, own.operation, own.stacks, LockTimeout { lock_wait_seconds, supersede }, NOW)
+        WaitingRun::new(
+            place,
+            own.operation,
+            own.stacks,
+            LockTimeout { lock_wait_seconds, supersede },
+            Timestamp::from_millis(NOW),
+        )
     }
 
     /// Says in a few words what a run does next. Everybody in line still runs, except those in `ended`.
     fn turn(own: &WaitingRun, others: &[WaitingRun], ended: &[&str], locked: Option<&Error>) -> String {
         let mut asked = BTreeMap::new();
         loop {
-            match decide(own, others, &asked, locked, NOW) {
+            match decide(own, others, &asked, locked, Timestamp::from_millis(NOW)) {
                 Turn::TakeLocks => return "take locks".into(),
                 Turn::Wait { seconds, .. } => return format!("wait {seconds}"),
                 Turn::End(error) => return format!("{}: {}", error.code().name(), error.message()),
@@ -366,16 +374,20 @@ mod tests {
         let mut own = waiting("Web", 300);
         assert_eq!(turn(&own, &[], &[], Some(&locked)), "wait 5");
         assert_eq!(turn(&own, &[waiting("Web", 301)], &[], None), "wait 10");
-        own.until = NOW + 1;
+        own.until = Timestamp::from_millis(NOW + 1);
         assert_eq!(turn(&own, &[], &[], Some(&locked)), "wait 1");
-        own.until = NOW;
+        own.until = Timestamp::from_millis(NOW);
         let message = "StackLocked: Web is locked. This run has waited for 300 seconds";
         assert_eq!(turn(&own, &[], &[], Some(&locked)), message);
         // It looks once more when its time is over.
         assert_eq!(turn(&own, &[], &[], None), "take locks");
         let own = newcomer("Web", 0, false);
         assert_eq!(turn(&own, &[], &[], Some(&locked)), "StackLocked: Web is locked");
-        let Turn::End(error) = decide(&own, &[], &BTreeMap::new(), Some(&locked), NOW) else { panic!() };
+        let Turn::End(error) =
+            decide(&own, &[], &BTreeMap::new(), Some(&locked), Timestamp::from_millis(NOW))
+        else {
+            panic!()
+        };
         assert_eq!(error.hint_text(), Some("stop it; to wait in line, add `--wait-in-line SECONDS`"));
     }
 
@@ -406,7 +418,7 @@ mod tests {
             let mut now = NOW;
             let mut looks = 0;
             while now < NOW + hours * 3600 * SECOND {
-                now += i64::from(own.pause(is_first, now)) * SECOND;
+                now += i64::from(own.pause(is_first, Timestamp::from_millis(now))) * SECOND;
                 looks += 1;
             }
             looks * 9
@@ -417,7 +429,10 @@ mod tests {
 
     #[test]
     fn places_sort_by_the_start_of_their_executions() {
-        let place = |started: i64, execution: &str| Position { started, execution: execution.into() };
+        let place = |started: i64, execution: &str| Position {
+            started: Timestamp::from_millis(started),
+            execution: execution.into(),
+        };
         let arn = "arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:nightly-7";
         let key = place(NOW, arn).key("team/a");
         assert_eq!(key, format!("cdkd-line/team/a/001796070352000/{arn}.json"));

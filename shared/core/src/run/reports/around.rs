@@ -15,6 +15,7 @@ use crate::state::tree::{id, key_of};
 use crate::state::{AppMembership, Record};
 use crate::template::{ChangeLikelihood, ValueSources};
 use crate::text::format_time;
+use crate::timestamp::Timestamp;
 use crate::value::Node;
 
 impl UnplannedStack {
@@ -130,15 +131,15 @@ impl UnplannedStack {
         differences(&before, &after)
     }
 
-    fn earlier_expiry(&self) -> Option<i64> {
-        if self.inherited_expiry.is_some() { None } else { self.record.expires_at() }
+    fn earlier_expiry(&self) -> Option<Timestamp> {
+        if self.inherited_expiry.is_some() { None } else { self.record.expiry() }
     }
 
     /// Returns the dates at which the stack expires before and after the deploy, if they differ.
     fn expiry(&self) -> Option<Difference> {
         let before = self.earlier_expiry();
         let after = self.stack.inputs.config.expires_at(&self.record);
-        let date = |time: i64| json!(format_time(time));
+        let date = |time: Timestamp| json!(format_time(time));
         (before != after).then(|| Difference {
             path: "Expires".to_owned(),
             before: before.map(date),

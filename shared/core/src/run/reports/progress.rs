@@ -12,6 +12,7 @@ use crate::run::document;
 use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
 use crate::schedule::Schedule;
 use crate::text::format_time;
+use crate::timestamp::Timestamp;
 
 /// The number of finished steps that the document lists.
 const LISTED: usize = 50;
@@ -47,8 +48,8 @@ pub struct RunningStep {
     pub operation: Option<Work>,
     /// A time for people, such as `2026-11-30 20:25:52 UTC`.
     pub since: String,
-    /// The same time in milliseconds since 1970.
-    pub started: i64,
+    /// The same time.
+    pub started: Timestamp,
 }
 
 /// A resource whose turn has not come.
@@ -71,7 +72,7 @@ impl Progress {
         execution: &str,
         schedule: &Schedule,
         planned: &BTreeMap<String, PlannedStep>,
-        running: &BTreeMap<String, i64>,
+        running: &BTreeMap<String, Timestamp>,
         ended: &[DoneStep],
         failed: &[DoneStep],
     ) -> Self {
@@ -137,7 +138,7 @@ mod tests {
             operation: Work::Delete,
         };
         let planned = BTreeMap::from([("Db#1".to_owned(), planned)]);
-        let running = BTreeMap::from([("Db#1".to_owned(), 1_709_251_199_999)]);
+        let running = BTreeMap::from([("Db#1".to_owned(), Timestamp::from_millis(1_709_251_199_999))]);
         let expected = json!({
             "execution": "arn:e", "done": 1, "left": 3,
             "running": [{

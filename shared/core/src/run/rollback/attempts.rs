@@ -255,7 +255,7 @@ pub(super) async fn is_complete<R: LogReader>(
         // Without an entry that is older, the history of that time may have been deleted since.
         let first = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
         let was_not_reached =
-            first.is_some_and(|first| first.at < run.at || stack.is_new && first.before == Before::New);
+            first.is_some_and(|first| first.time() < run.at || stack.is_new && first.before == Before::New);
         if was_not_reached || summary.marks_completion {
             return Ok(false);
         }

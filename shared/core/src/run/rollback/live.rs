@@ -8,6 +8,7 @@ use crate::name::RecordKey;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::revision::log::{Log, LoggedRun};
 use crate::run::documents::deploy_summary::DeploySummary;
+use crate::timestamp::Timestamp;
 
 /// How many later deploys of an app are read to see whether they have overtaken an incomplete one.
 const LATER_DEPLOYS: usize = 10;
@@ -74,7 +75,7 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
 
 fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [EntryKey] {
     let entries = log.histories.get(stack).map(|history| history.entries.as_slice()).unwrap_or_default();
-    entries.split_at(entries.partition_point(|entry| entry.at < run.at)).1
+    entries.split_at(entries.partition_point(|entry| entry.time() < run.at)).1
 }
 
 fn has_complete_run_since(stack: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
@@ -98,7 +99,7 @@ async fn is_overtaken<R: LogReader>(
         }
     }
 
-    let end_of_log = LoggedRun { at: i64::MAX, ..run.clone() };
+    let end_of_log = LoggedRun { at: Timestamp::MAX, ..run.clone() };
     is_confirmed(run, summary, &end_of_log, log, reader).await
 }
 

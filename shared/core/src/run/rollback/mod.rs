@@ -66,7 +66,8 @@ impl RollbackPoint {
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
     pub fn undone<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
-        let stays = |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.at <= self.at };
+        let stays =
+            |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
         let (kept, undone) = history.entries.split_at(history.entries.partition_point(stays));
         // An entry that stays, or that of the target run itself, proves that trimming has removed nothing
         // which has to be undone.

@@ -65,8 +65,9 @@ impl<'a> RollbackScope<'a> {
 
     /// Whether a stack that no attempt has changed has got a deploy of its own between two of them.
     fn was_deployed_beside(&self, key: &RecordKey, history: &History) -> bool {
-        let is_between =
-            |entry: &EntryKey| entry.occasion.is_deploy() && (self.point.at..self.run.at).contains(&entry.at);
+        let is_between = |entry: &EntryKey| {
+            entry.occasion.is_deploy() && (self.point.at..self.run.at).contains(&entry.time())
+        };
         self.is_last && !self.run.changed.contains(key) && history.entries.iter().any(is_between)
     }
 

@@ -14,6 +14,7 @@ use crate::references::abridged;
 use crate::revision::history::RunKind;
 use crate::revision::log::{BEFORE, Log, LoggedRun, RollbackPoint, owner_of};
 use crate::run::documents::deploy_summary::{DeploySummary, LoggedStack};
+use crate::timestamp::Timestamp;
 
 /// How many characters of the name of a run are enough, if no other begins with them.
 const SHORTEST: usize = 8;
@@ -58,7 +59,7 @@ impl Log {
             self.histories
                 .get(key)
                 .and_then(|history| history.entries.first())
-                .is_some_and(|first| first.at < run.at)
+                .is_some_and(|first| first.time() < run.at)
         };
         let planned = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
         // A history that is older than the run would list it. If it does not, the run has ended before it
@@ -87,14 +88,14 @@ impl NamedStacks {
     }
 
     /// Returns the time since which each of the stacks has a history. There is none if a pattern may stand for a stack without one.
-    fn recorded_since(&self, log: &Log) -> Option<i64> {
+    fn recorded_since(&self, log: &Log) -> Option<Timestamp> {
         let mut since = None;
 
         for name in &self.patterns {
             let histories =
                 log.histories.iter().filter(|(key, _)| key.stack.as_str() == name && self.have(key));
             let newest_beginning =
-                histories.filter_map(|(_, history)| Some(history.entries.first()?.at)).max()?;
+                histories.filter_map(|(_, history)| Some(history.entries.first()?.time())).max()?;
             since = since.max(Some(newest_beginning));
         }
         since
@@ -304,7 +305,8 @@ impl LastDeploy {
                     .get(key)
                     .and_then(|history| point.undone(key, history).ok())
                     .unwrap_or_default();
-                if undone.iter().any(|entry| entry.at < attempts.first().at && entry.occasion.is_deploy()) {
+                if undone.iter().any(|entry| entry.time() < attempts.first().at && entry.occasion.is_deploy())
+                {
                     let message = format!(
                         "the run `{}` has undone the last deploy of {key} already, and earlier ones too",
                         rollback.name

@@ -14,6 +14,7 @@ use crate::revision::history::{self, Before, RunKind};
 use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
 use crate::state::{AppMembership, Deploy, ResourceState};
+use crate::timestamp::Timestamp;
 
 const QUEUE: &str = "AWS::SQS::Queue";
 const DAY: i64 = 24 * 60 * 60 * 1000;
@@ -56,8 +57,10 @@ impl Account {
             }
         }
         let run = entry_key(at, kind, Before::New).run;
-        self.places.push(completion_marker("cdkd", &run, at));
-        self.places.push(LogKey { at, kind, owner: owner_of(app, "ci"), run }.place("cdkd"));
+        self.places.push(completion_marker("cdkd", &run, Timestamp::from_millis(at)));
+        self.places.push(
+            LogKey { at: Timestamp::from_millis(at), kind, owner: owner_of(app, "ci"), run }.place("cdkd"),
+        );
         let summary =
             json!({ "claims": { "startedBy": "ci" }, "app": app, "stacks": listed, "marksCompletion": true });
         self.summaries.insert(at, serde_json::from_value(summary).unwrap());
@@ -74,7 +77,7 @@ impl Account {
         let summary: DeploySummary =
             serde_json::from_value(json!({ "stacks": listed.collect::<Value>() })).unwrap();
 
-        self.places.push(confirmation_key("cdkd", "unchanged", &summary.keys(), at));
+        self.places.push(confirmation_key("cdkd", "unchanged", &summary.keys(), Timestamp::from_millis(at)));
         self.summaries.insert(at, summary);
         self
     }
@@ -104,7 +107,7 @@ impl Account {
         let patterns = stacks.iter().map(|&name| name.to_owned()).collect();
         let search = LastDeploy { deployer, stacks: NamedStacks { patterns, region: None } };
         self.reads.set(0);
-        search.find(&log, self).now_or_never().unwrap().map(|attempts| attempts.first().at)
+        search.find(&log, self).now_or_never().unwrap().map(|attempts| attempts.first().at.as_millis())
     }
 
     fn scope<'a>(&'a self, log: &'a Log, rollback_to: &str) -> RollbackScope<'a> {
@@ -112,7 +115,7 @@ impl Account {
         RollbackScope {
             log,
             run,
-            summary: &self.summaries[&run.at],
+            summary: &self.summaries[&run.at.as_millis()],
             attempts: vec![point.clone()],
             point,
             is_last: false,
@@ -127,7 +130,7 @@ impl LogReader for Account {
 
     async fn read_summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
         self.reads.set(self.reads.get() + 1);
-        Ok(self.summaries[&run.at].clone())
+        Ok(self.summaries[&run.at.as_millis()].clone())
     }
 
     async fn read_entry(&self, _: &RecordKey, _: &EntryKey) -> Result<StoredEntry> {
@@ -239,7 +242,7 @@ fn an_unchanged_deploy_stays_in_the_log_only_if_it_is_the_first_after_an_incompl
         .unchanged(6, &["A"]);
 
     let log = account.log();
-    let obsolete = log.obsolete(|_| true, 7).summaries;
+    let obsolete = log.obsolete(|_| true, Timestamp::from_millis(7)).summaries;
     let times: Vec<_> =
         obsolete.iter().map(|place| &place.split_once("unchanged/").unwrap().1[12..13]).collect();
     assert_eq!(times, ["2", "6"]);
@@ -324,14 +327,14 @@ fn a_quiet_stack_keeps_only_its_own_runs_in_the_log() {
     }
     let log = account.deploy(101, Some("blog"), &["Blog", "?Failed"]).trimmed("Busy", 20).log();
 
-    assert_eq!(log.obsolete(|_| true, 89 * DAY).summaries, [""; 0]);
-    let obsolete = log.obsolete(|_| true, 100 * DAY).summaries;
+    assert_eq!(log.obsolete(|_| true, Timestamp::from_millis(89 * DAY)).summaries, [""; 0]);
+    let obsolete = log.obsolete(|_| true, Timestamp::from_millis(100 * DAY)).summaries;
     let kept: Vec<i64> = log
         .runs
         .iter()
         .rev()
         .filter(|run| !obsolete.contains(&run.place.as_str()))
-        .map(|run| run.at)
+        .map(|run| run.at.as_millis())
         .collect();
     assert_eq!(kept, [1, 2].into_iter().chain(81..=101).collect::<Vec<_>>());
 }
@@ -415,7 +418,7 @@ fn the_history_of_a_pruned_stack_stays_while_its_app_can_go_back_there() {
         .deploy(3, shop, &["A", "?Failed"]);
     let log = account.log();
     let obsolete = |deployed: &str, now: i64| {
-        let found = log.obsolete(|stack| *stack == key(deployed), now);
+        let found = log.obsolete(|stack| *stack == key(deployed), Timestamp::from_millis(now));
         (
             found.histories.iter().map(|history| history.stack.to_string()).collect::<Vec<_>>().join(" "),
             found.summaries.len(),

@@ -182,6 +182,7 @@ mod tests {
     use crate::references::testing::{key, record};
     use crate::services::Operation;
     use crate::state::ResourceState;
+    use crate::timestamp::Timestamp;
     use serde_json::json;
     use std::collections::BTreeMap;
 
@@ -322,7 +323,7 @@ mod tests {
         let open = |logical_id: &str| Open {
             intent: Intent {
                 id: "1".into(),
-                at: 0,
+                at: Timestamp::from_millis(0),
                 logical_id: logical_id.into(),
                 part: String::new(),
                 operation: Operation::Create,

@@ -1,12 +1,15 @@
 //! `apply` creates, updates and replaces resources. This module decides what happens after one of them
 //! failed.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
 use crate::plan::{Operation, Step};
 use crate::protocol::rollback::Undo;
 use crate::run::{Document, StackRef, document};
+use crate::timestamp::Timestamp;
 
 /// One of the documents in `done/`: what a slice, which is one invocation of `provision`, has done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +57,20 @@ pub struct DoneStep {
     /// What people should know about the step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+}
+
+impl DoneStep {
+    pub const fn started_at(&self) -> Timestamp {
+        Timestamp::from_millis(self.started)
+    }
+
+    pub fn duration(&self) -> Duration {
+        Duration::from_millis(u64::try_from(self.milliseconds).unwrap_or(0))
+    }
+
+    pub fn ended_at(&self) -> Timestamp {
+        self.started_at() + self.duration()
+    }
 }
 
 /// What a step did to its resource.

@@ -13,6 +13,7 @@ use crate::run::documents::config::StackConfig;
 use crate::schema;
 use crate::state::stack_records::StackRecords;
 use crate::state::{CURRENT_VERSION, DeletionPolicy, Deploy, Record};
+use crate::timestamp::Timestamp;
 
 /// The document `begun.json` of a stack, which describes its records as the run found them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,12 +46,12 @@ pub struct Begun {
     /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retained: BTreeSet<String>,
-    /// When the run had locked all of its stacks, in milliseconds since 1970.
+    /// When the run had locked all of its stacks.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub at: i64,
+    pub at: Timestamp,
     /// When the stack would have expired, if `begin` has extended that. The run is planned as if it had not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub earlier_expiry: Option<i64>,
+    pub earlier_expiry: Option<Timestamp>,
 }
 
 document!(Begun, "begun.json", execution);
@@ -67,7 +68,7 @@ impl Begun {
             recovers: false,
             is_moving: records.record.has_unfinished_moves(),
             is_staged: records.record.is_staged(),
-            at: 0,
+            at: Timestamp::EPOCH,
             earlier_expiry: None,
             retained: retained(&records.record),
             revision: records.revision(),
@@ -136,12 +137,16 @@ pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, st
     let found = record.deploy().unwrap_or_default();
     let app = config.app.clone().or_else(|| found.app.clone());
     let expires_at = config.expires_at(record);
-    if app == found.app && expires_at == found.expires_at {
+    if app == found.app && expires_at == found.expiry() {
         return false;
     }
 
     note_deploy(record, is_stored, stack_id);
-    record.set_deploy(&Deploy { app, expires_at, ..record.deploy().unwrap_or_default() });
+    record.set_deploy(&Deploy {
+        app,
+        expires_at: expires_at.map(Timestamp::as_millis),
+        ..record.deploy().unwrap_or_default()
+    });
     true
 }
 

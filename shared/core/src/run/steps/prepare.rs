@@ -16,6 +16,7 @@ use crate::run::plan::{Bound, Deployment, ReviewedPermissions, Users};
 use crate::run::queue::order;
 use crate::run::{Document, document};
 use crate::state::Record;
+use crate::timestamp::Timestamp;
 
 /// The document `prepared.json`: what the steps of a stack have to know about the other stacks of the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +35,7 @@ pub struct Prepared {
     pub locks: Vec<String>,
     /// If the run watches alarms: when none of them was in the state `ALARM`.
     #[serde(default, rename = "watchedSince", skip_serializing_if = "Option::is_none")]
-    pub watched_since: Option<i64>,
+    pub watched_since: Option<Timestamp>,
     /// The alarms of the run, with those of the stacks that follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub triggers: Option<RollbackTriggers>,
@@ -81,7 +82,7 @@ pub struct PreparedStack {
     pub users: Vec<Users>,
     /// The expiry that the stack gets together with the resources that move into it.
     #[serde(default, rename = "inheritedExpiry", skip_serializing_if = "Option::is_none")]
-    pub inherited_expiry: Option<i64>,
+    pub inherited_expiry: Option<Timestamp>,
     /// What the stack may create before its turn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub early: Option<EarlyStart>,

@@ -26,6 +26,7 @@ use crate::state::stack_records::StackRecords;
 use crate::state::tree::{ancestors, parts};
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
 use crate::template::{StackTree, ValueSources};
+use crate::timestamp::Timestamp;
 
 /// The results of evaluating the templates of a stack with its resources on record.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -113,7 +114,7 @@ impl Evaluation {
                 is_dissolving: root && bound.inputs.config.reason.leaves(),
                 app: config.and_then(|config| config.app.clone()),
                 rollback_triggers: config.and_then(|config| config.rollback_triggers(record)),
-                expires_at: config.and_then(|config| config.expires_at(record)),
+                expires_at: config.and_then(|config| config.expires_at(record)).map(Timestamp::as_millis),
                 ..Deploy::default()
             };
             let reads = tree.reads(path, ValueSources::nothing())?;

@@ -37,6 +37,7 @@ use crate::template::{
     self, BoundParameters, ChangeLikelihood, Imports, LookupResults, OutputRead, Reads, Resources, StackTree,
     Template, ValueSources,
 };
+use crate::timestamp::Timestamp;
 use crate::value::{Node, Piece, Reason, Text};
 
 /// The document `plan.json` of a stack. It is in stored form, so it holds no secret. The first plan of a run
@@ -84,7 +85,7 @@ pub struct PlanDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
     #[serde(default, rename = "earlyUntil", skip_serializing_if = "Option::is_none")]
-    pub early_until: Option<i64>,
+    pub early_until: Option<Timestamp>,
     /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
     #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
     pub deleted_paths: BTreeMap<String, String>,
@@ -305,8 +306,8 @@ pub struct UnplannedStack {
     pub only_forgets: bool,
     /// The exports to retire, or to keep retired, each with the stacks that import it.
     pub retire: BTreeMap<String, Vec<String>>,
-    /// When the run has locked its stacks, in milliseconds since 1970.
-    pub begun_at: i64,
+    /// When the run has locked its stacks.
+    pub begun_at: Timestamp,
     /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
     pub open_calls: BTreeSet<String>,
     /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
@@ -314,7 +315,7 @@ pub struct UnplannedStack {
     /// Whether the stored record has a later expiry than `record`, because this run has extended it when it began.
     pub has_extended_expiry: bool,
     /// The expiry that a new stack has taken over from those whose resources move into it.
-    pub inherited_expiry: Option<i64>,
+    pub inherited_expiry: Option<Timestamp>,
     pub(crate) restored_responses: RestoredResponses,
 }
 
@@ -349,7 +350,7 @@ impl UnplannedStack {
             recreate: Vec::new(),
             only_forgets: false,
             retire: BTreeMap::new(),
-            begun_at: 0,
+            begun_at: Timestamp::EPOCH,
             open_calls: BTreeSet::new(),
             has_healed_attributes: false,
             has_extended_expiry: false,

@@ -2,6 +2,8 @@
 //! alarm also interrupts an apply. The run then restores all of its stacks, producers first, deletes what it has created, consumers first,
 //! and takes its moves back. It keeps its locks until all of that is done, and plans nothing anew, so nothing can refuse it.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -13,9 +15,10 @@ use crate::input::options::{OnExportChange, Options};
 use crate::name::RecordKey;
 use crate::references::abridged;
 use crate::run::{Run, document};
+use crate::timestamp::{Timestamp, whole_seconds};
 
-/// The seconds between two looks. The history of an alarm tells what has happened in between.
-const PAUSE: i64 = 20;
+/// The time between two polls. The history of an alarm tells what has happened in between.
+const PAUSE: Duration = Duration::from_secs(20);
 
 /// What is wrong with an alarm.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
@@ -59,9 +62,9 @@ pub fn error_of_stack() -> Error {
     Error::new(Code::AlarmTriggered, "an alarm has gone off, so the stack is rolled back")
 }
 
-/// Returns the seconds until the next look, which are 0 when the time is over. Both times are milliseconds since 1970.
-pub fn pause(now: i64, until: i64) -> i64 {
-    ((until - now + 999) / 1000).clamp(0, PAUSE)
+/// Returns the seconds until the next poll of the alarms, which are 0 when the time is over.
+pub fn seconds_until_poll(now: Timestamp, until: Timestamp) -> u64 {
+    whole_seconds(until.since(now).min(PAUSE))
 }
 
 /// The document `interrupted.json` of a stack whose apply an alarm has ended. Its rollback is finished with those of the others.
@@ -184,6 +187,10 @@ mod tests {
 
     #[test]
     fn the_last_look_is_not_before_the_end_of_the_time() {
-        assert_eq!([0, 59_001, 60_000, 70_000].map(|now| pause(now, 60_000)), [20, 1, 0, 0]);
+        assert_eq!(
+            [0, 59_001, 60_000, 70_000]
+                .map(|now| seconds_until_poll(Timestamp::from_millis(now), Timestamp::from_secs(60))),
+            [20, 1, 0, 0]
+        );
     }
 }

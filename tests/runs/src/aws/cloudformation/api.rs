@@ -3,6 +3,7 @@
 //! Source: AWS CloudFormation API Reference.
 
 use cdkd_aws::settings;
+use cdkd_core::timestamp::Timestamp;
 use cdkd_http::Failure;
 use serde_json::{Map, Value, json};
 
@@ -64,7 +65,7 @@ fn description(name: &str, stack: &Stack, is_busy: bool) -> Value {
     );
     json!({ "Stacks": [{
         "StackName": name, "StackId": stack.id, "StackStatus": if is_busy { "UPDATE_IN_PROGRESS" } else { &stack.status },
-        "CreationTime": settings::at(runtime::BEGINNING), "LastUpdatedTime": settings::at(stack.updated),
+        "CreationTime": settings::iso_8601(Timestamp::from_millis(runtime::BEGINNING)), "LastUpdatedTime": settings::iso_8601(Timestamp::from_millis(stack.updated)),
         "Parameters": pairs(&stack.parameters, "ParameterKey", "ParameterValue"),
         "Tags": pairs(&stack.tags, "Key", "Value"), "Outputs": outputs.collect::<Value>(),
         "RoleARN": stack.role, "EnableTerminationProtection": stack.is_protected,

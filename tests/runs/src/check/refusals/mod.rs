@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::input::options::{Approval, OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::protocol::journal::TOKEN_LIFE;
+use cdkd_core::timestamp::millis;
 
 use super::{COMPLETE, Invariant, Scene, Violation};
 use crate::app::{Kind, OPTIONAL, Resource, STACKS, Slot, Source, Stack, StackName};
@@ -210,7 +211,8 @@ impl<'a> PlannedStacks<'a> {
             }
             "CannotMove" => self.is_kept_by_move() || self.has_impossible_move(),
             "UnknownOutcome" => {
-                any(&|name| seen(name).has_journal) && runtime::now() - runtime::BEGINNING > TOKEN_LIFE
+                any(&|name| seen(name).has_journal)
+                    && runtime::now() - runtime::BEGINNING > millis(TOKEN_LIFE)
             }
             // A move may fill the place of a resource to take over.
             "CannotAdopt" => self.cannot_be_adopted() || intent.moves && !intent.adopted.is_empty(),

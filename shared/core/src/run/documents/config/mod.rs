@@ -16,7 +16,7 @@ use crate::assembly::input::{Claims, DeployInput, DestroyConditions};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::error::{Cause, Code, Error, Result};
-use crate::input::expiry::Expiry;
+use crate::input::expiry::ExpiryRequest;
 use crate::input::moves::MoveResources;
 use crate::input::options::{OnExportRemoval, Options, is_default};
 use crate::input::pending::PendingOutputs;
@@ -34,6 +34,7 @@ use crate::state::tree::key_of;
 use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
 use crate::template::macros::MacroCheck;
+use crate::timestamp::Timestamp;
 
 /// What a run has to do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -170,8 +171,8 @@ pub struct StackConfig {
     pub do_not_refactor: Vec<String>,
     /// The alarms to watch from now on. Without them, those on record stay.
     pub new_triggers: Option<RollbackTriggers>,
-    /// What the input says about the expiry, and the time from which that counts.
-    pub expiry: Option<(Expiry, i64)>,
+    /// What the input says about the expiry.
+    pub expiry: Option<ExpiryRequest>,
 }
 
 /// The ARNs of a stack of CloudFormation and of its nested stacks, parents first.
@@ -182,7 +183,7 @@ pub struct StackTreeIds {
     pub ids: Vec<String>,
     /// When CloudFormation had updated the stack when it was read, unless it is on record already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_update: Option<i64>,
+    pub last_update: Option<Timestamp>,
     /// The outputs that others use. If there are any, the first stack becomes a proxy stack with them instead of being deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
@@ -440,22 +441,22 @@ impl StackConfig {
     }
 
     /// Returns when the stack expires after the deploy. One that begins with resources from elsewhere does not count as new.
-    pub fn expires_at(&self, record: &Record) -> Option<i64> {
+    pub fn expires_at(&self, record: &Record) -> Option<Timestamp> {
         let deploy = record.deploy().unwrap_or_default();
         // What one app has meant to go, another may mean to last.
-        let keeps_owner = deploy.app.map(|app| app.name) == self.app.as_ref().map(|app| app.name.clone());
-        let before = if keeps_owner { deploy.expires_at } else { None };
-        let Some((expiry, now)) = self.expiry else { return before };
+        let keeps_owner = deploy.app.as_ref().map(|app| &app.name) == self.app.as_ref().map(|app| &app.name);
+        let before = if keeps_owner { deploy.expiry() } else { None };
+        let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return before };
         let takes_over =
             self.adopted.is_some() || !self.existing.is_empty() || record.arrivals().next().is_some();
-        expiry.applied(before, record.is_new() && !takes_over, now)
+        lifetime.applied(before, record.is_new() && !takes_over, requested_at)
     }
 
     /// Returns the date that the input gives to a stack which expires already, unless it has a later one.
-    pub fn extended_expiry(&self, record: &Record) -> Option<i64> {
-        let (expiry, now) = self.expiry?;
-        let requested = expiry.applied(None, true, now)?;
-        (record.expires_at().is_some() && self.expires_at(record) == Some(requested)).then_some(requested)
+    pub fn extended_expiry(&self, record: &Record) -> Option<Timestamp> {
+        let ExpiryRequest { lifetime, requested_at } = self.expiry?;
+        let requested = lifetime.applied(None, true, requested_at)?;
+        (record.expiry().is_some() && self.expires_at(record) == Some(requested)).then_some(requested)
     }
 
     /// Notes the digests of the templates, which are given by path. Returns them with the keys under which they have to be written.

@@ -12,7 +12,7 @@ use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::Claims;
 use crate::digest::Digest;
 use crate::error::Cause;
-use crate::input::expiry::Expiry;
+use crate::input::expiry::ExpiryRequest;
 use crate::input::moves::MoveResources;
 use crate::input::options::{Approval, Options, is_default};
 use crate::input::pending::PendingOutputs;
@@ -208,7 +208,7 @@ pub(super) struct StoredStack {
 struct StoredOwnership {
     app: Option<AppMembership>,
     rollback_triggers: Option<RollbackTriggers>,
-    expiry: Option<(Expiry, i64)>,
+    expiry: Option<ExpiryRequest>,
     is_pruned: bool,
     expected_revision: Option<String>,
 }

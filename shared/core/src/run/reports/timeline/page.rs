@@ -9,6 +9,7 @@ use crate::run::steps::apply::Work;
 use crate::run::steps::finish::{RunResult, StackResult};
 use crate::text::format_time;
 use crate::text::several;
+use crate::timestamp::Timestamp;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -117,7 +118,7 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
         resources(timeline.bars.iter()),
         several(stacks.len(), "stack"),
         duration(scale.length),
-        format_time(scale.start),
+        format_time(Timestamp::from_millis(scale.start)),
     );
     if let Some(longest) = path.iter().max_by_key(|bar| bar.step.milliseconds) {
         let _ = writeln!(
