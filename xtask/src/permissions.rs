@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::{id, parts};
 use cdkd_offline::stack::OfflineStack;
 use cdkd_test_support::workspace;
 use serde_json::{Value, json};
@@ -118,7 +118,8 @@ fn cases_of(
         let plan = offline.plan(&record)?.shown;
         for (path, after) in templates(stack, &offline.sample_record()?) {
             let before = before.remove(&path).unwrap_or_else(|| json!({ "Resources": {} }));
-            let rights = plan.rights.iter().filter(|right| parts(&right.id).0 == path);
+            let rights =
+                plan.rights.iter().filter(|right| ResourceAddress::borrowed(&right.id).stack() == path);
             let shown = rights.map(|right| json!(right).to_string());
             if before["Resources"] != after["Resources"] {
                 let name = format!("{} {} {path}", assembly.display(), stack.name);
@@ -131,12 +132,12 @@ fn cases_of(
 
 /// Returns the templates of a stack by their paths. They have only the resources that a deploy makes, and no construct paths,
 /// so that CDK prints logical ids.
-fn templates(stack: &SelectedStack, deployed: &Record) -> BTreeMap<String, Value> {
-    let nested = stack.nested.iter().map(|(path, nested)| (path.as_str(), &nested.template));
-    let template = |(path, body): (&str, &Vec<u8>)| {
+fn templates(stack: &SelectedStack, deployed: &Record) -> BTreeMap<StackPath, Value> {
+    let nested = stack.nested.iter().map(|(path, nested)| (path, &nested.template));
+    let template = |(path, body): (&StackPath, &Vec<u8>)| {
         let all = serde_json::from_slice::<Value>(body).unwrap_or_default();
         let resources = all["Resources"].as_object().into_iter().flatten();
-        let made = resources.filter(|(own, _)| deployed.view(&id(path, own)).is_some());
+        let made = resources.filter(|(own, _)| deployed.view(&path.join(own)).is_some());
         let bare = made.map(|(own, resource)| {
             (
                 own.clone(),
@@ -145,7 +146,7 @@ fn templates(stack: &SelectedStack, deployed: &Record) -> BTreeMap<String, Value
         });
         (path.to_owned(), json!({ "Resources": bare.collect::<Value>() }))
     };
-    [("", &stack.template)].into_iter().chain(nested).map(template).collect()
+    [(StackPath::root(), &stack.template)].into_iter().chain(nested).map(template).collect()
 }
 
 /// Returns a command for Node.js in which the CDK command line tool finds no credentials, and asks no service.

@@ -29,7 +29,7 @@ fn the_generated_page_of_errors_is_current() {
 
 /// Returns the heading under which a type is listed, with its explanation.
 fn way(type_name: &str) -> (&'static str, &'static str) {
-    match schema_of(type_name).map(|_| choose(Subject::Type(type_name))) {
+    match schema_of(&type_name.into()).map(|_| choose(Subject::Type(&type_name.into()))) {
         Ok(ProviderKind::CloudControl)
             if services::knows(type_name) || services::has_everyday_updates(type_name) =>
         {

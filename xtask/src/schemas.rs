@@ -40,7 +40,7 @@ pub fn run() -> Result<(), String> {
         close(&mut document)?;
         let mut schema = TypeSchema::from_schema_alone(&document)
             .ok_or_else(|| format!("{} is no resource schema", path.display()))?;
-        let more = &facts[&schema.type_name];
+        let more = &facts[schema.type_name.as_str()];
         complete(&mut schema, more);
         // The others are macros: each becomes several resources, which the rest of the template may name.
         if !schema.type_name.starts_with("AWS::Serverless::") || schema.type_name == APPLICATION {

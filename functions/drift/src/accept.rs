@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::stack::Session;
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::observations;
 use cdkd_core::drift::settings::properties_that_name;
 use cdkd_core::plan::live::compare::changed_properties;
@@ -30,9 +31,9 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let seen = checker.see_all(&records.record, &others, &resources, &observations).await;
     let mut found = Vec::new();
     // The resource states that change, or `None` for a resource that does not exist any more.
-    let mut states: BTreeMap<&str, Option<ResourceState>> = BTreeMap::new();
+    let mut states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
     for (resource, seen) in resources.iter().zip(seen) {
-        let id = resource.logical_id.as_str();
+        let id = &resource.address;
         let resource_state = || states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
         match seen {
             Seen::Deleted => {
@@ -52,7 +53,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                 }
                 // A resource that cdkd deploys in parts stays on record with those that exist.
                 let has_parts = |state: &ResourceState| {
-                    !resource.part.is_empty() && !state.cloud_control_resources().is_empty()
+                    !resource.part.is_empty() && !state.cloud_control_parts().is_empty()
                 };
                 states.insert(id, state.filter(has_parts));
             }
@@ -72,26 +73,28 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     // Later checks compare with what was accepted now.
     for (resource, model) in found {
         let mut resource = resource.clone();
-        if let Some(Some(state)) = states.get(resource.logical_id.as_str()) {
+        if let Some(Some(state)) = states.get(&resource.address) {
             resource.accepted = state.changed_by_hand().map(str::to_owned).collect();
         }
         observations.set(&resource, observed_of(&resource, &model));
     }
     let deleted = states.iter().filter(|(_, state)| state.is_none()).filter_map(|(id, _)| {
         let state = records.record.resource(id)?;
-        Some(((*id).to_owned(), serde_json::json!({ state.resource_type(): state.generated_name()? })))
+        Some(((*id).to_owned(), serde_json::json!({ state.type_name(): state.generated_name()? })))
     });
     let former_names: Vec<_> = deleted.collect();
-    let change = |(logical_id, state): (&str, Option<ResourceState>)| match state {
-        Some(state) => Change::Put { logical_id: logical_id.to_owned(), state },
-        None => Change::Remove { logical_id: logical_id.to_owned() },
+    let change = |(logical_id, state): (&ResourceAddress, Option<ResourceState>)| match state {
+        Some(state) => Change::Put { address: logical_id.to_owned(), state },
+        None => Change::Remove { address: logical_id.to_owned() },
     };
     let mut changes: Vec<Change> = states.into_iter().map(change).collect();
     changes.extend(lost_settings(&records.record, &changes));
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
         if let Some(mut deploy) = records.record.deploy() {
-            deploy.former_names.extend(former_names);
+            deploy
+                .former_names
+                .extend(former_names.into_iter().map(|(address, names)| (address.into(), names)));
             records.record.set_deploy(&Deploy { has_accepted_changes: true, ..deploy });
         }
         records.save().await?;
@@ -104,18 +107,18 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
 /// Returns the changes that make the handlers of custom resources work again on what was deleted.
 fn lost_settings(record: &Record, changes: &[Change]) -> Vec<Change> {
     let deleted = changes.iter().filter_map(|change| match change {
-        Change::Remove { logical_id } => Some((logical_id, record.view(logical_id)?)),
+        Change::Remove { address } => Some((address, record.view(address)?)),
         _ => None,
     });
 
     let mut lost = Vec::new();
-    for (logical_id, recorded) in record.resources() {
+    for (address, recorded) in record.resource_states() {
         let names: Vec<&str> =
             deleted.clone().flat_map(|(id, gone)| properties_that_name(recorded, id, gone)).collect();
         if !names.is_empty() {
             let mut state = recorded.clone();
             state.add_changed_by_hand(names);
-            lost.push(Change::Put { logical_id: logical_id.to_owned(), state });
+            lost.push(Change::Put { address: address.to_owned(), state });
         }
     }
     lost

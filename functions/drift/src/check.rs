@@ -194,7 +194,7 @@ impl Checker<'_> {
     ) -> Vec<Seen> {
         let listed = &listed_in(record);
         let reads = resources.iter().map(|resource| async move {
-            let state = record.resource(&resource.logical_id);
+            let state = record.resource(&resource.address);
             let seen = self.see(resource, state.as_ref(), observations.of(resource), listed, others).await;
             seen.unwrap_or_else(|error| Seen::NotCompared {
                 reason: error.message().to_owned(),
@@ -284,7 +284,7 @@ pub(crate) fn resources(
 ) -> (Vec<Resource>, Vec<NotCompared>) {
     let mut resources = Vec::new();
     let mut not_compared = Vec::new();
-    for (logical_id, state) in record.resources() {
+    for (logical_id, state) in record.resource_states() {
         match of_state(logical_id, state) {
             Ok(parts) => resources.extend(parts.into_iter().map(|mut part| {
                 part.identifier = provider::located(&part.identifier, account, region);
@@ -292,8 +292,8 @@ pub(crate) fn resources(
             })),
             Err("") => {}
             Err(reason) => not_compared.push(NotCompared {
-                resource: logical_id.to_owned(),
-                r#type: state.resource_type().to_owned(),
+                resource: logical_id.to_string(),
+                r#type: state.type_name().to_owned(),
                 reason: reason.to_owned(),
                 unreadable: false,
             }),

@@ -14,7 +14,7 @@ use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
-use cdkd_core::name::{Account, Region};
+use cdkd_core::name::{Account, Region, ResourceType};
 use cdkd_core::protocol::call::is_refused_as_too_many;
 use cdkd_core::provider::{Address, Progress, ProviderKind, ProviderResult, Sent, Status};
 use cdkd_core::secrets::attribute_store;
@@ -32,7 +32,7 @@ use crate::secrets::Secrets;
 pub(crate) const READS: &str = "Cloud Control, reads";
 
 /// Returns whose rate applies to the changes that a provider makes to resources of a type.
-pub(crate) fn rate(provider: ProviderKind, type_name: &str) -> &str {
+pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
     match provider {
         ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
             "Cloud Control, changes"
@@ -123,7 +123,7 @@ impl<'s> Context<'s> {
             && !self.secrets.has_unreadable_secret()
         {
             progress.model =
-                Some(self.masked_model(model, Address::from_call(call, progress.identifier.as_deref())));
+                Some(self.masked_model(model, Address::from_call(call, progress.identifier.as_ref())));
         }
         self.secrets.status(progress)
     }
@@ -180,7 +180,7 @@ impl<'s> Context<'s> {
         // A mask without a note may stand for any secret of the stack.
         if values.iter().any(|value| has_bare_mask(&value.recorded)) {
             let properties =
-                Node::List(self.record.borrow().resources().map(|(_, state)| state.lifted()).collect());
+                Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());
             for secret in properties.secrets() {
                 self.secrets.reader.try_read([secret]).await?;
             }
@@ -206,5 +206,5 @@ impl<'s> Context<'s> {
 
 /// Returns a schedule that Cloud Control does not find, because it is in a group (requirement P23).
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
-    Some(Schedule { name: address.identifier.to_owned(), ..Schedule::of_state(address.state?)? })
+    Some(Schedule { name: address.identifier.to_string(), ..Schedule::of_state(address.state?)? })
 }

@@ -9,7 +9,7 @@ use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::plan::Step;
 use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
@@ -32,7 +32,7 @@ pub(crate) struct Exports<'a> {
 impl Exports<'_> {
     /// Withdraws the exports that were held, unless an earlier invocation has done so. In that case deletes
     /// may have begun, and the exports must not be published again.
-    pub async fn withdraw_held(&self, stack: &StackRef, held: &[String]) -> Result<()> {
+    pub async fn withdraw_held(&self, stack: &StackRef, held: &[ExportName]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
         if held.is_empty() || documents.own_of::<HeldExportsWithdrawn>(key).await?.is_some() {
@@ -51,7 +51,12 @@ impl Exports<'_> {
         Box::pin(self.retract(&step.exports)).await
     }
 
-    async fn withdraw(&self, names: &[String], intent: StackIntent, inside: Vec<RecordKey>) -> Result<()> {
+    async fn withdraw(
+        &self,
+        names: &[ExportName],
+        intent: StackIntent,
+        inside: Vec<RecordKey>,
+    ) -> Result<()> {
         let mut records = self.records.lock().await;
         let withdrawal = Withdrawal {
             record: self.record,
@@ -66,7 +71,7 @@ impl Exports<'_> {
 /// The handler for the effects of one handshake, on the records of this stack and on all others.
 struct Withdrawal<'a> {
     record: &'a RefCell<Record>,
-    names: &'a [String],
+    names: &'a [ExportName],
     records: Mutex<&'a mut StackRecordStore>,
     others: EstateEffects<'a>,
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
 use cdkd_aws::{settings, system};
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::lifecycle::{Host, Pending, Reach};
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{RecordKey, ResourceType};
 use cdkd_core::plan::Step;
 use cdkd_core::plan::identity::ResourceIdentity;
 use cdkd_core::protocol::call::{End, Request};
@@ -131,7 +132,7 @@ impl Host for AwsHost<'_> {
         Box::pin(self.watch.check())
     }
 
-    fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()> {
+    fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a ResourceType) -> Pending<'a, ()> {
         Box::pin(self.context.wait_for_turn(rate(kind, type_name)))
     }
 
@@ -143,7 +144,7 @@ impl Host for AwsHost<'_> {
             // not kept (requirement S18).
             let versions = secrets.reader.read_secrets(body.secrets()).await?;
             // AWS may also repeat secrets that the resource was given before.
-            let state = self.context.record.borrow().resource(&request.logical_id);
+            let state = self.context.record.borrow().resource(&request.address);
             if let Some(state) = state
                 && request.operation != Operation::Delete
                 && !request.provider.takes_all_properties()
@@ -179,8 +180,8 @@ impl Host for AwsHost<'_> {
     ) -> Pending<'a, Result<Option<Map<String, Value>>>> {
         Box::pin(async move {
             let address = Address {
-                type_name: state.resource_type(),
-                identifier: state.physical_id(),
+                type_name: state.type_name(),
+                identifier: state.id(),
                 state: Some(state),
                 call: None,
             };
@@ -195,7 +196,7 @@ impl Host for AwsHost<'_> {
 
     fn read_probes<'a>(
         &'a self,
-        logical_id: &'a str,
+        address: &'a ResourceAddress,
         mut probed: ProbedResource<'a>,
     ) -> Pending<'a, Result<Map<String, Value>>> {
         let Session { invocation, key, nonce, .. } = self.context.session;
@@ -206,7 +207,7 @@ impl Host for AwsHost<'_> {
                 }
             }
 
-            let store = attribute_store::name(&format!("{key} {logical_id} {nonce}"));
+            let store = attribute_store::name(&format!("{key} {address} {nonce}"));
             self.context.secrets.reader.conceal_probes(&probed, &store).await
         })
     }

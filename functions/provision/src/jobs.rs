@@ -1,6 +1,7 @@
 //! The jobs of `provision`. Each reads the plan of the stack, hands it to the engine, and keeps the proxy stack in step.
 
 use cdkd_aws::store::stack::Session;
+use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Adoption, DeployOptions, Engine, Host as _, UndoScope, Worked};
 use cdkd_core::run::documents::adoption::ProbedAttributes;
 use cdkd_core::run::documents::config::RunConfig;
@@ -156,7 +157,7 @@ async fn delete_left_over(
     let exports = &host.exports;
     let planned = Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)).await?;
     let plan = &planned.plan;
-    exports.withdraw_held(stack, &plan.held).await?;
+    exports.withdraw_held(stack, &plan.exports_kept_until_clean_up).await?;
 
     let options = deploy_options(exports.session, config)?;
     let worked = Box::pin(engine.clean_up(&planned.tree()?, plan, &options)).await?;
@@ -214,7 +215,7 @@ async fn read_plan(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> 
 /// Returns the `AWS::StackId`, which it puts on record.
 pub(crate) async fn note_stack_id(host: &AwsHost<'_>) -> String {
     let session = host.exports.session;
-    let is_stored = host.exports.records.lock().await.stored("").is_some();
+    let is_stored = host.exports.records.lock().await.stored(&StackPath::ROOT).is_some();
 
     note_deploy(&mut host.record().borrow_mut(), is_stored, &session.stack_id);
     stack_id_of(&host.record().borrow(), &session.stack_id)

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::references::proxy::ProxyStack;
+use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Worked;
+use cdkd_core::name::ExportName;
 use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::take_back_except;
 use cdkd_core::references::proxy::{Proxy, ProxyPlan, output_of_import};
@@ -89,7 +91,7 @@ impl Exports<'_> {
     }
 
     /// Takes out exports before what they name is replaced.
-    pub async fn retract(&self, names: &[String]) -> Result<()> {
+    pub async fn retract(&self, names: &[ExportName]) -> Result<()> {
         // CloudFormation changes a stack for one caller at a time.
         let _turn = self.records.lock().await;
         if self.record.borrow().proxy().exports {
@@ -104,7 +106,7 @@ impl Exports<'_> {
         let records = self.records.lock().await;
         let published: Vec<&Record> = records.own().map(|(_, record)| record).collect();
         let change = |present: &Proxy| {
-            let mut later = plan.held.clone();
+            let mut later = plan.exports_kept_until_clean_up.clone();
             let has = present.exports();
             later.extend(
                 proxy.arriving.iter().filter(|name| !cleans_up && !has.contains_key(name.as_str())).cloned(),
@@ -123,7 +125,7 @@ impl Exports<'_> {
             }
             let begun =
                 self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
-            let as_before = |(path, record): (&str, &Record)| {
+            let as_before = |(path, record): (&StackPath, &Record)| {
                 let mut record = record.clone();
                 take_back_except(&mut record, begun.withdrawn(path));
                 record
@@ -140,7 +142,7 @@ impl Exports<'_> {
 
     /// After the deletes: drops the imports on which no resource is built any more.
     pub async fn close_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
-        let is_held = |name: &String| {
+        let is_held = |name: &ExportName| {
             // A resource that stays for a retired export may be built on any earlier import.
             proxy.settings.imports
                 && (plan.imports.foreign_exports.contains_key(name) || !plan.retired.is_empty())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::secrets::plaintext::Plaintext;
+use cdkd_core::name::ResourceType;
 use cdkd_core::plan::masked_but_for_marks;
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, identifiers};
 use cdkd_core::resource_types::facts;
@@ -23,7 +24,7 @@ pub(crate) struct Secrets {
     /// not shown.
     blind: Cell<bool>,
     /// By type, the properties of the resources on record that have such a secret. It is not in the models of other types.
-    blind_for: RefCell<BTreeMap<String, Vec<Value>>>,
+    blind_for: RefCell<BTreeMap<ResourceType, Vec<Value>>>,
 }
 
 impl Secrets {
@@ -70,7 +71,7 @@ impl Secrets {
 
     /// Reads the secrets to which the handler of a custom resource gets references, to recognize them when it repeats them. Those
     /// that only the handler may read cannot be recognized.
-    pub async fn read_secrets_of_handler(&self, type_name: &str, sent: &Node) -> Result<()> {
+    pub async fn read_secrets_of_handler(&self, type_name: &ResourceType, sent: &Node) -> Result<()> {
         if !schema::is_custom(type_name) {
             return Ok(());
         }
@@ -85,7 +86,7 @@ impl Secrets {
         for secret in state.lifted().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
                 let parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
-                for type_name in parts.chain([state.resource_type().to_owned()]) {
+                for type_name in parts.chain([state.type_name().to_owned()]) {
                     self.blind_for
                         .borrow_mut()
                         .entry(type_name)

@@ -6,6 +6,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
+use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::{Engine, Settings, StepLog, Worked};
 use cdkd_core::protocol::call::TimeBudget;
 use cdkd_core::run::documents::config::RunConfig;
@@ -102,8 +103,7 @@ async fn assume_role(
 
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);
-        let source =
-            revisions.source(records.all_stored().iter().map(|(path, record)| (path.as_str(), record)));
+        let source = revisions.source(records.all_stored());
         stack_role::of_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
     } else {
         config.deploy()?.stack(key)?.role.clone()
@@ -112,7 +112,7 @@ async fn assume_role(
 
     // The mark is stored before the first delete, so that it is there however the run ends.
     let begins_destroy = run.operation == RunOperation::Destroy
-        && records.stored("").is_some_and(|record| !record.is_being_destroyed());
+        && records.stored(&StackPath::ROOT).is_some_and(|record| !record.is_being_destroyed());
     if begins_destroy {
         records.record.set_being_destroyed(true);
     }

@@ -70,7 +70,7 @@ pub(crate) async fn read_stacks(
         let (last_update, kept_outputs) = match found {
             Found::ToAdopt(mut stack) => {
                 stack.restore_texts(&input.texts);
-                let given = input.parameters.of([key.stack.as_str(); 3]);
+                let given = input.parameters.for_stack([key.stack.as_str(); 3]);
                 adoption.note(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
                 let in_use = adoption.note(outputs_in_use(invocation, &key, &stack, &adopted).await)?;
                 let kept_outputs = adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &search)?;
@@ -234,8 +234,8 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         let message = format!("cdkd has deployed another stack {key} itself");
         return Err(Error::new(Code::CannotAdopt, message).hint("delete the one that you do not need"));
     }
-    let nested = record.resources().filter(|(_, state)| state.resource_type() == NESTED);
-    let nested = nested.map(|(_, state)| state.physical_id().to_owned());
+    let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
+    let nested = nested.map(|(_, state)| state.id().to_string());
     let ids = std::iter::once(stack_id).chain(nested).collect();
     let outputs = if has_resources { record.outputs().keys().cloned().collect() } else { Vec::new() };
     Ok(Found::OnRecord { ids, record: Box::new(record), outputs })

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_aws::Invocation;
 use cdkd_aws::tasks::concurrently;
+use cdkd_core::address::flatten;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::assets::collect::collect;
 use cdkd_core::assets::images::collect_images;
 use cdkd_core::assets::table::{AssetRedirections, DeployTarget, Keys};
-use cdkd_core::name::Region;
+use cdkd_core::name::{Region, ResourceType};
 use cdkd_core::run::documents::assets::Assets;
 use cdkd_core::template::{
     self, Lookups, ParameterOrigin, ParameterSources, RootStack, StackTree, Template, ValueSources,
@@ -99,7 +100,7 @@ async fn check_stack(
 
 /// Refuses types that the registry of the account does not have either.
 async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
-    let ask = |(type_name, place): (String, TemplateLocation)| async move {
+    let ask = |(type_name, place): (ResourceType, TemplateLocation)| async move {
         let registered = invocation.cloudformation.registered_type(region, &type_name).await;
         match registered.map_err(|refused| refused.error)? {
             Some(_) => Ok(()),
@@ -110,7 +111,7 @@ async fn check_registry(invocation: &Invocation, region: &Region, types: Unliste
 }
 
 /// Types that only the registry of the account may know, each with the place of a resource.
-type UnlistedTypes = BTreeMap<String, TemplateLocation>;
+type UnlistedTypes = BTreeMap<ResourceType, TemplateLocation>;
 
 /// Checks what can be checked without the record. A secret in plain text is refused before it is written anywhere (requirement
 /// S17).
@@ -147,7 +148,7 @@ fn check_template(
         lookups,
     };
     let tree = StackTree::unread(root, |path| {
-        let nested = format!("/{}-{}/", stack.name, path.replace('~', "-"));
+        let nested = format!("/{}-{}/", stack.name, flatten(path));
         pseudo.stack_id.replace(&format!("/{}/", stack.name), &nested)
     })?;
     match tree.check(ValueSources::nothing()) {

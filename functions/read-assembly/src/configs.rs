@@ -1,6 +1,7 @@
 //! Says what the run has to do with each of its stacks.
 
 use cdkd_aws::settings;
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::assembly::input::{AssemblySource, DeployInput};
 use cdkd_core::input::expiry::{Expiry, ExpiryRequest};
@@ -34,7 +35,7 @@ impl Sources<'_> {
             if !self.input.options.publish_only {
                 let nested =
                     stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));
-                let templates = std::iter::once((String::new(), stack.template.clone())).chain(nested);
+                let templates = std::iter::once((StackPath::ROOT, stack.template.clone())).chain(nested);
                 to_write.extend(config.set_templates(run, templates));
             }
             configs.push(config);
@@ -115,10 +116,14 @@ impl Sources<'_> {
         let input = self.input;
         let key = stack.key();
         // In a rollback, the restoration has the resources that the input names.
-        let is_restored = |id: &String| {
-            config.restoration.as_ref().is_some_and(|restoration| restoration.retained.contains_key(id))
+        let is_restored = |address: &ResourceAddress| {
+            config.restoration.as_ref().is_some_and(|restoration| restoration.retained.contains_key(address))
         };
-        let existing = input.existing.of(stack.names()).into_iter().filter(|(id, _)| !is_restored(id));
+        let existing = input
+            .existing
+            .resources_for(stack.names())
+            .into_iter()
+            .filter(|(address, _)| !is_restored(address));
         config.existing = existing.collect();
         // The alarms of another app's stack are as much that app's as the stack is.
         let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
@@ -129,7 +134,7 @@ impl Sources<'_> {
             input.expiry().map(|lifetime| ExpiryRequest { lifetime, requested_at: settings::now() });
         if !input.options.publish_only {
             config.parameters = GivenParameters {
-                run: input.parameters.of(stack.names()),
+                run: input.parameters.for_stack(stack.names()),
                 manifest: stack.parameters.clone(),
                 inherited: self.inherited.get(&key).cloned().unwrap_or_default(),
                 ignores_previous: !input.options.previous_parameters,

@@ -74,5 +74,5 @@ pub(crate) async fn add(
 /// Whether the run has the place to which a resource of a stack has moved.
 fn is_deployed_to(selection: &Selection, from: &RecordKey, to: &ResourceLocation) -> bool {
     let target = RecordKey::new(to.stack.clone(), from.region.clone());
-    selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(&to.logical_id))
+    selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(to.address()))
 }

@@ -3,10 +3,11 @@
 
 use cdkd_aws::Invocation;
 use cdkd_aws::tasks::try_concurrently;
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::Kind;
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
 use cdkd_core::plan::Recorded;
 use cdkd_core::plan::identity::kind_of;
 use cdkd_core::run::documents::adoption::how_to_undo;
@@ -23,9 +24,9 @@ use crate::IN_FLIGHT;
 /// A resource that a run shall take over.
 pub(crate) struct Wanted {
     pub key: RecordKey,
-    pub logical_id: String,
-    pub type_name: String,
-    pub physical_id: String,
+    pub address: ResourceAddress,
+    pub type_name: ResourceType,
+    pub physical_id: PhysicalId,
 }
 
 /// The records of the selected stacks with the resource states of their nested stacks, as far as they have any.
@@ -98,15 +99,15 @@ pub(crate) async fn check_owners(
 ) -> Result<()> {
     let mut wanted = Vec::new();
     for stack in &selection.stacks {
-        let existing = input.existing.of(stack.names());
+        let existing = input.existing.resources_for(stack.names());
         if existing.is_empty() {
             continue;
         }
         let template: Value = serde_json::from_slice(&stack.template).unwrap_or_default();
         wanted.extend(existing.into_iter().map(|(logical_id, physical_id)| Wanted {
             key: stack.key(),
-            type_name: template["Resources"][&logical_id]["Type"].as_str().unwrap_or_default().to_owned(),
-            logical_id,
+            type_name: template["Resources"][logical_id.as_str()]["Type"].as_str().unwrap_or_default().into(),
+            address: logical_id,
             physical_id,
         }));
     }
@@ -135,16 +136,16 @@ pub(crate) async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) ->
     let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
     while let Some((key, loaded)) = reads.try_next().await? {
         let Some(loaded) = loaded else { continue };
-        for (logical_id, state) in loaded.record.resources() {
+        for (logical_id, state) in loaded.record.resource_states() {
             let is_it = |one: &&Wanted| {
                 // An earlier run may have taken it over.
-                let is_own = key == one.key && logical_id == one.logical_id;
+                let is_own = key == one.key && logical_id == one.address;
                 let reference = || Recorded(&loaded.record).reference(logical_id);
                 // The name of a policy is unique only within its role. The apply looks for the owners of its parts.
                 !is_own
                     && !is_expanded(&one.type_name)
                     && key.region == one.key.region
-                    && kind_of(state.resource_type()) == kind_of(&one.type_name)
+                    && kind_of(state.type_name()) == kind_of(&one.type_name)
                     && reference().as_plain() == Some(&one.physical_id)
             };
             if let Some(one) = wanted.iter().find(is_it) {
@@ -160,7 +161,7 @@ pub(crate) async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) ->
 }
 
 fn belongs(wanted: &Wanted, owner: &str, hint: &str) -> Error {
-    let Wanted { logical_id, physical_id, .. } = wanted;
+    let Wanted { address: logical_id, physical_id, .. } = wanted;
     let message = format!("`{physical_id}` cannot become `{logical_id}`, because it belongs to {owner}");
     Error::new(Code::CannotAdopt, message).hint(hint)
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::description::{StackDescription, assembly};
 use cdkd_core::assembly::forget::Forgotten;
 use cdkd_core::assembly::input::{DeployInput, Location, StackValues};
@@ -16,7 +17,6 @@ use cdkd_core::plan::leftovers::is_called;
 use cdkd_core::revision::{Revision, is_lacking};
 use cdkd_core::run::Run;
 use cdkd_core::run::followers::deleted_resource;
-use cdkd_core::state::tree::parts;
 use cdkd_core::state::{Record, ResourceLocation, ResourceState};
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub(crate) struct Kept {
     pub stack: StackDescription,
     pub member: Member,
     /// A resource of the revision that a failed run has deleted.
-    pub deleted: Option<String>,
+    pub deleted: Option<ResourceAddress>,
     /// Where the resources are whose moves out of the stack are not finished.
     pub departed: Vec<ResourceLocation>,
     /// The names of the resources that were left out, or are given up.
@@ -126,13 +126,13 @@ pub(crate) async fn read_stack(invocation: &Invocation, key: &RecordKey, forget:
 /// Returns the names that mean a resource which waits for its delete. A logical id of the revision means the live one.
 fn leftovers_among(names: &[String], record: &Record, revision: &Revision) -> Vec<String> {
     let has = |template: &Value, logical_id: &str| template["Resources"].get(logical_id).is_some();
-    let is_unwanted = |(id, state): &(&str, &ResourceState)| {
-        let (path, logical_id) = parts(id);
+    let is_unwanted = |(id, state): &(&ResourceAddress, &ResourceState)| {
+        let (path, logical_id) = id.parts();
         state.failed_delete().is_some()
-            || !revision.templates.get(path).is_some_and(|template| has(template, logical_id))
+            || !revision.templates.get(&path).is_some_and(|template| has(template, &logical_id))
     };
     let is_leftover = |name: &&String| {
-        let mut leftovers = record.resources().filter(is_unwanted).chain(record.pending_states());
+        let mut leftovers = record.resource_states().filter(is_unwanted).chain(record.pending_resources());
         leftovers.any(|(id, state)| is_called(id, state, name))
             && !revision.templates.values().any(|template| has(template, name))
     };

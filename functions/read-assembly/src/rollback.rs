@@ -111,8 +111,10 @@ pub(crate) async fn read_stacks(
     let changed = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
-    let adopted: Given =
-        stacks.keys().map(|key| (key.clone(), input.existing.of([key.stack.as_str(); 3]))).collect();
+    let adopted: Given = stacks
+        .keys()
+        .map(|key| (key.clone(), input.existing.resources_for([key.stack.as_str(); 3])))
+        .collect();
     let restorations = restorations(&stacks, &scope.point, &log, &adopted)?;
     Box::pin(check_owners(invocation, &stacks, &restorations)).await?;
 
@@ -327,9 +329,9 @@ async fn check_owners(
     for (key, restoration) in restorations {
         wanted.extend(restoration.retained.iter().map(|(id, state)| Wanted {
             key: key.clone(),
-            logical_id: id.clone(),
-            type_name: state.resource_type().to_owned(),
-            physical_id: state.physical_id().to_owned(),
+            address: id.clone(),
+            type_name: state.type_name().to_owned(),
+            physical_id: state.id().to_owned(),
         }));
     }
     owners::check_unowned(invocation, &wanted).await

@@ -90,7 +90,7 @@ async fn update_index(
         .change(region, async |index| {
             read = Some(read_into(index, keys, invocation).await);
             // An entry whose producer is in another region has a name, but no import can use it.
-            indexed = index.names().filter(|name| index.lookup(name).is_some()).map(str::to_owned).collect();
+            indexed = index.names().filter(|name| index.lookup(name).is_some()).map(String::from).collect();
             Ok(())
         })
         .await;

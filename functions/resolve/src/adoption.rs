@@ -157,7 +157,7 @@ impl Reader<'_> {
 }
 
 fn unreadable(key: &RecordKey, read: &ResourceRead, why: &str) -> Error {
-    let message = format!("`{}` ({}) cannot be read: {why}", read.id, read.state.resource_type());
+    let message = format!("`{}` ({}) cannot be read: {why}", read.id, read.state.type_name());
     Error::new(Code::CannotAdopt, message)
         .hint("if the role `cdkd-exec` lacks a permission, allow it; otherwise try again")
         .place(&TemplateLocation::stack(key.stack.as_str()).at(&read.id))

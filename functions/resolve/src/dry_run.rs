@@ -45,7 +45,7 @@ pub(crate) async fn deploy(
     let mut verdict = Box::pin(survey.judge(invocation, &plan)).await;
     for stack in &mut plan.stacks {
         let prepared = verdict.stacks.remove(&id(stack.key())).unwrap_or_default();
-        stack.plan_mut().held = prepared.held;
+        stack.plan_mut().exports_kept_until_clean_up = prepared.held;
         stack.plan_mut().warnings.extend(prepared.warnings);
     }
     verdict.refusals.extend(add_predictions(invocation, &mut plan).await);

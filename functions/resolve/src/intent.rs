@@ -8,6 +8,7 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::EstateEffects;
 use cdkd_aws::store::protocol::{EffectHandler, drive};
 use cdkd_aws::store::stack::{Session, StackRecordStore};
+use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Retained;
@@ -64,7 +65,7 @@ pub(crate) struct Participant<'a> {
     stack: &'a StackRef,
     records: Mutex<StackRecordStore>,
     /// Its records as the run found them, by path.
-    found: BTreeMap<String, Record>,
+    found: BTreeMap<StackPath, Record>,
     /// This is `None` if the stack is destroyed.
     deploy: Option<DeployIntent<'a>>,
 }

@@ -16,7 +16,7 @@ pub(crate) async fn heal_attributes(
     record: &mut Record,
 ) -> Result<bool> {
     let readable: Vec<_> =
-        record.resources().filter(|(_, state)| !readable_masked_attributes(state).is_empty()).collect();
+        record.resource_states().filter(|(_, state)| !readable_masked_attributes(state).is_empty()).collect();
     let read = Error::collect(
         each(&readable, |(_, state)| with_attributes_from_aws(invocation, region, state)).await,
     )?;

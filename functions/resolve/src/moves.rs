@@ -14,7 +14,6 @@ use cdkd_core::run::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::safeguard::Safeguard;
-use cdkd_core::state::tree::key_of;
 use cdkd_core::{Code, Kind, Result};
 
 use crate::plans::planned_stacks;
@@ -158,7 +157,7 @@ async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStac
         match read::plan(invocation, stack, &imported).await {
             Ok(planned) => {
                 for (path, part) in &planned.parts {
-                    planned_stacks.plan(&key_of(stack.key(), path), &part.listing);
+                    planned_stacks.plan(&path.record_key(stack.key()), &part.listing);
                 }
                 plans.push(planned.plan);
             }

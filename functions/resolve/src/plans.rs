@@ -106,7 +106,7 @@ pub(crate) async fn destroy<'c>(invocation: &Invocation, config: &'c RunConfig) 
 
 async fn find(invocation: &Invocation, key: &RecordKey, has_names: bool) -> Result<FoundStack> {
     let journal = read_journal(invocation, key).await?;
-    let open_calls = journal.open.iter().map(|open| open.intent.logical_id.clone()).collect();
+    let open_calls = journal.open.iter().map(|open| open.intent.address.clone()).collect();
     let (records, paths) = if has_names {
         read::records_and_paths(invocation, key, journal.changes).await?
     } else {
@@ -120,7 +120,7 @@ pub(crate) fn planned_stacks(stacks: &[UnplannedStack]) -> Result<PlannedStacks>
     let mut planned_stacks = PlannedStacks::default();
     for stack in stacks {
         for of in stack.names()? {
-            planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
+            planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter());
         }
     }
     planned_stacks.check()?;

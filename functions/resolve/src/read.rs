@@ -6,19 +6,20 @@ use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::other_stacks::OtherStacks;
 use cdkd_aws::store::records::RecordTree;
+use cdkd_core::address::StackPath;
 use cdkd_core::assembly::description::AdoptedStack;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::live::owners::{leave_to_others, removes_accepted_items};
 use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::RunConfig;
+use cdkd_core::run::plan::Paths;
 use cdkd_core::run::redeploy::{check_is_deployed, check_is_expected};
 use cdkd_core::run::rewritten_parameters;
 use cdkd_core::run::steps::begin::{Begun, note_deploy};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::stack_id::placeholder_stack_id;
-use cdkd_core::state::tree::path_of;
 use cdkd_core::state::{Change, Record};
 use cdkd_core::template::Lookups;
 use cdkd_core::timestamp::Timestamp;
@@ -81,7 +82,7 @@ pub(crate) async fn stack(
         // A dry run creates no id for a new stack, because the deploy would create another one.
         (None, None) => placeholder_stack_id(account, &key),
     };
-    let has_stored_root = stored.all().any(|(path, _)| path.is_empty());
+    let has_stored_root = stored.all().any(|(path, _)| path.is_root());
     if !has_stored_root && let Some(root) = &mut found.root {
         // Only the journal has this stack. Without the note, it would count as deployed by another tool.
         note_deploy(root, false, &stack_id);
@@ -113,13 +114,13 @@ pub(crate) async fn stack(
     stack.adopted.clone_from(&stack_config.adopted);
     stack.existing.clone_from(&stack_config.existing);
     if run.dry_run {
-        stack.open_calls = journal.open.into_iter().map(|open| open.intent.logical_id).collect();
+        stack.open_calls = journal.open.into_iter().map(|open| open.intent.address).collect();
     }
 
     // The section `Rules` of a template may ask for resources of the account.
     stack.own_reads =
         invocation.lookups.evaluate(&key.region, &stack.stack.lookups, || stack.check()).await?;
-    let new_nested: Vec<&str> = stack.new_nested().collect();
+    let new_nested: Vec<&StackPath> = stack.new_nested().collect();
     check_nested_names_are_free(invocation, &key, &new_nested).await?;
     Ok(stack)
 }
@@ -211,7 +212,7 @@ fn with_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> F
 async fn check_nested_names_are_free(
     invocation: &Invocation,
     key: &RecordKey,
-    new_nested: &[&str],
+    new_nested: &[&StackPath],
 ) -> Result<()> {
     if new_nested.is_empty() {
         return Ok(());
@@ -219,7 +220,7 @@ async fn check_nested_names_are_free(
 
     let mut errors = Vec::new();
     for nested in invocation.state.records().nested(key).await? {
-        if !path_of(key, &nested).is_some_and(|path| new_nested.contains(&path)) {
+        if !StackPath::below(key, &nested).is_some_and(|path| new_nested.contains(&&path)) {
             continue;
         }
 
@@ -240,7 +241,7 @@ pub(crate) async fn records_and_paths(
     invocation: &Invocation,
     key: &RecordKey,
     changes: Vec<Change>,
-) -> Result<(FoundRecords, BTreeMap<String, String>)> {
+) -> Result<(FoundRecords, Paths)> {
     let stored = invocation.state.records().tree(key, &changes).await?;
     let revisions = invocation.state.revisions(key);
     let paths = revisions.construct_paths(&revisions.source(stored.all())).await;

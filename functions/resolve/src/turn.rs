@@ -60,7 +60,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let Deployment { stack: unplanned, mut planned } = deployment;
     planned.note_arriving_exports(&dropped);
     dropped.extend(planned.dropped());
-    planned.plan.early_until = prepared_stack.early.is_some().then(settings::now);
+    planned.plan.turn_started_at = prepared_stack.early.is_some().then(settings::now);
     planned.hold(prepared_stack);
 
     // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
@@ -73,7 +73,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
             intent::run_handshake(invocation, run, &stack, intent, members, dropped, &staged).await?;
 
         planned.plan.warnings.extend(handshake.warnings);
-        planned.plan.replaced = handshake.replaced;
+        planned.plan.exports_of_replaced = handshake.replaced;
         if let Some(untraced) = handshake.untraced {
             planned.plan.untraced = untraced;
         }
@@ -83,7 +83,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     if config.stacks().len() > 1 {
         for step in &planned.plan.applies {
             if step.may_be_held() {
-                planned.plan.replaced.push(step.id.clone());
+                planned.plan.steps_replacing_held.push(step.id.clone());
             }
         }
     }

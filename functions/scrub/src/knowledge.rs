@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
 use cdkd_aws::settings::Settings;
+use cdkd_core::address::StackPath;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::revision::Revision;
@@ -13,7 +14,6 @@ use cdkd_core::scrub::inventory::{Kind, StoredObject};
 use cdkd_core::scrub::template::{self, Wanted};
 use cdkd_core::scrub::{document, record, revision};
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::path_of;
 use cdkd_core::template::{Lookup, Lookups};
 use cdkd_core::value::Secret;
 use cdkd_core::{Result, format};
@@ -142,7 +142,8 @@ fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record
     for (_, kind, body) in current() {
         let Kind::Record(key) = kind else { continue };
         let kept = current().find(|(object, ..)| object.key == key.kept_template(prefix));
-        let of_revision = || revision.templates.get(path_of(&lock_of(&key), &key).unwrap_or_default());
+        let of_revision =
+            || revision.templates.get(&StackPath::below(&lock_of(&key), &key).unwrap_or_default());
         let template = kept.map(|(_, _, template)| template.to_vec());
         let Some(template) = template.or_else(|| Some(of_revision()?.to_string().into_bytes())) else {
             continue;

@@ -6,7 +6,8 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_aws::store::records::RecordTree;
 use cdkd_core::Result;
-use cdkd_core::name::RecordKey;
+use cdkd_core::address::StackPath;
+use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::plan::Retained;
 use cdkd_core::references::edges::Extract;
 use cdkd_core::references::scan::{Intent, Scan, refuse, together};
@@ -21,7 +22,7 @@ use serde_json::{Value, json};
 pub(crate) async fn scan(
     invocation: &Invocation,
     producer: &RecordKey,
-    exports: Option<&[String]>,
+    exports: Option<&[ExportName]>,
 ) -> Result<Value> {
     let view = View::new(invocation);
     let importers = view.consumers(producer, exports).await?;
@@ -61,7 +62,7 @@ pub(crate) async fn scan(
 async fn check_importers(
     invocation: &Invocation,
     producer: &RecordKey,
-    exports: Option<&[String]>,
+    exports: Option<&[ExportName]>,
     in_cdkd: &Scan,
     records: &[&Record],
 ) -> Result<()> {
@@ -84,7 +85,7 @@ async fn check_holders(
     tree: &RecordTree,
 ) -> Result<()> {
     // The records by the paths of their nested stacks. The path of the stack itself is empty.
-    let mut records = BTreeMap::from([(String::new(), extract(root, "", root.clone()))]);
+    let mut records = BTreeMap::from([(StackPath::ROOT, extract(root, &StackPath::ROOT, root.clone()))]);
     for (path, record) in tree.nested() {
         records.insert(path.to_owned(), record.clone());
     }
@@ -96,7 +97,7 @@ async fn check_holders(
 /// Returns warnings about names that are not on record, because a misspelt name has no consumers either.
 fn warnings_of_unknown_names(
     producer: &RecordKey,
-    exports: Option<&[String]>,
+    exports: Option<&[ExportName]>,
     records: &[&Record],
 ) -> Vec<String> {
     if records.is_empty() {
@@ -124,7 +125,7 @@ mod tests {
         let key = RecordKey::parse("P", "us-east-1").unwrap();
         let body = r#"{"version":9,"stackName":"P","region":"us-east-1","outputs":{"X":"x","Y":"y"},"exportNames":["X"]}"#;
         let record = Record::parse(body.as_bytes(), &key).unwrap();
-        let names: Vec<String> = ["X", "Y", "Z"].map(str::to_owned).into();
+        let names = ["X", "Y", "Z"].map(ExportName::from);
         assert_eq!(
             warnings_of_unknown_names(&key, Some(&names), &[&record]),
             ["P (us-east-1) has no export `Y` on record", "P (us-east-1) has no export `Z` on record"]

@@ -10,7 +10,7 @@ mod step;
 
 use cdkd_aws::Invocation;
 use cdkd_core::input::{check_fields, forms, with_warnings};
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::{Code, Error, Result};
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,7 +19,7 @@ use serde_json::Value;
 #[serde(untagged)]
 enum Payload {
     Graph { action: Graph, format: Option<String> },
-    Scan { stack: String, region: String, exports: Option<Vec<String>> },
+    Scan { stack: String, region: String, exports: Option<Vec<ExportName>> },
 }
 
 #[derive(Deserialize)]

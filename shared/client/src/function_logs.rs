@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::services::log_group_of_function;
 use cdkd_core::state::tree;
@@ -41,8 +42,7 @@ impl FunctionLogs {
     /// Fails if a record cannot be read.
     pub async fn add_stack(&mut self, client: &Client, stack: RecordKey) -> Result<()> {
         for resource in client.resources(&stack).await? {
-            let (_, logical_id) = tree::parts(&resource.logical_id);
-            self.add(&resource, logical_id);
+            self.add(&resource, &resource.address().logical_id());
         }
         Ok(())
     }

@@ -24,7 +24,6 @@ use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{self, Deployed, HandBack};
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
-use cdkd_core::state::tree::key_of;
 use cdkd_core::state::{Import, Record};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use cdkd_http::Failure;
@@ -91,7 +90,7 @@ impl Client {
                 .iter()
                 .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok());
             let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
-            plan::check_current_imports(&key_of(root, path), record, &exports)?;
+            plan::check_current_imports(&path.record_key(root), record, &exports)?;
         }
         Ok(plans)
     }

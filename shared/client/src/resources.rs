@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::Code;
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::arn::Arn;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::resource_types::console_link;
-use cdkd_core::state::tree::{id, path_of};
 use cdkd_core::state::{Record, ResourceState};
 
 use crate::Client;
@@ -29,6 +29,11 @@ pub struct DeployedResource {
 }
 
 impl DeployedResource {
+    /// Returns [`Self::logical_id`] as an address, which has the path of a nested stack apart from the logical id.
+    pub fn address(&self) -> &ResourceAddress {
+        ResourceAddress::borrowed(&self.logical_id)
+    }
+
     /// Returns the construct path, or else the logical id.
     pub fn name(&self) -> &str {
         self.path.as_deref().unwrap_or(&self.logical_id)
@@ -94,7 +99,12 @@ impl Client {
                 return;
             };
             let root = lock_of(&key);
-            let all = of_record(&root, path_of(&root, &key).unwrap_or_default(), &record, &BTreeMap::new());
+            let all = of_record(
+                &root,
+                &StackPath::below(&root, &key).unwrap_or_default(),
+                &record,
+                &BTreeMap::new(),
+            );
             found.extend(all.into_iter().filter(|resource| resource.is_called(wanted)));
         })
         .await?;
@@ -111,18 +121,24 @@ impl Client {
 
 fn of_record(
     root: &RecordKey,
-    nested: &str,
+    nested: &StackPath,
     record: &Record,
-    paths: &BTreeMap<String, String>,
+    paths: &BTreeMap<ResourceAddress, String>,
 ) -> Vec<DeployedResource> {
     let states = record
-        .resources()
+        .resource_states()
         .map(|entry| (entry, false))
-        .chain(record.pending_states().map(|entry| (entry, true)));
-    let resource = |((own, state), is_pending_delete): ((&str, &ResourceState), bool)| {
-        let logical_id = id(nested, own);
+        .chain(record.pending_resources().map(|entry| (entry, true)));
+    let resource = |((own, state), is_pending_delete): ((&ResourceAddress, &ResourceState), bool)| {
+        let logical_id = nested.join(own);
         let path = paths.get(&logical_id).cloned();
-        DeployedResource { stack: root.clone(), logical_id, path, state: state.clone(), is_pending_delete }
+        DeployedResource {
+            stack: root.clone(),
+            logical_id: logical_id.into(),
+            path,
+            state: state.clone(),
+            is_pending_delete,
+        }
     };
     // A pending delete with a destination only stands for a resource that has moved.
     states.filter(|((_, state), _)| state.destination().is_none()).map(resource).collect()

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::Code;
+use cdkd_core::address::StackPath;
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::export_state::lock_of;
 use cdkd_core::revision::{Revision, RevisionSource, history};
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::{NESTED, id, key_of, path_of};
+use cdkd_core::state::tree::NESTED;
 use futures::{StreamExt as _, stream};
 
 use crate::Client;
@@ -141,22 +142,23 @@ impl Client {
             records => records?,
         };
         let revision = self.revision_of(&root, &records).await?.ok();
-        let template = revision
-            .and_then(|mut revision| revision.templates.remove(path_of(&root, key).unwrap_or_default()));
+        let template = revision.and_then(|mut revision| {
+            revision.templates.remove(&StackPath::below(&root, key).unwrap_or_default())
+        });
         Ok(template.map(|template| format!("{template:#}").into_bytes()))
     }
 
     /// Reads the records of a stack and its nested stacks, by path. There are none if the stack is not deployed.
-    pub(crate) async fn records(&self, root: &RecordKey) -> Result<BTreeMap<String, Record>> {
+    pub(crate) async fn records(&self, root: &RecordKey) -> Result<BTreeMap<StackPath, Record>> {
         let mut records = BTreeMap::new();
-        let mut paths = vec![String::new()];
+        let mut paths = vec![StackPath::ROOT];
         while let Some(path) = paths.pop() {
-            let record = match self.record(&key_of(root, &path)).await {
-                Err(error) if path.is_empty() && error.is(Code::StackNotFound) => break,
+            let record = match self.record(&path.record_key(root)).await {
+                Err(error) if path.is_root() && error.is(Code::StackNotFound) => break,
                 record => record?,
             };
-            let nested = record.resources().filter(|(_, state)| state.resource_type() == NESTED);
-            paths.extend(nested.map(|(logical_id, _)| id(&path, logical_id)));
+            let nested = record.resource_states().filter(|(_, state)| state.resource_type() == NESTED);
+            paths.extend(nested.map(|(logical_id, _)| path.child(logical_id)));
             records.insert(path, record);
         }
         Ok(records)
@@ -172,15 +174,11 @@ impl Client {
     pub(crate) async fn revision_of(
         &self,
         root: &RecordKey,
-        records: &BTreeMap<String, Record>,
+        records: &BTreeMap<StackPath, Record>,
     ) -> Result<cdkd_core::Result<Revision>> {
         let storage = self.state_storage().await?;
         let mut objects = BTreeMap::new();
-        let source = RevisionSource::of(
-            root,
-            &storage.prefix,
-            records.iter().map(|(path, record)| (path.as_str(), record)),
-        );
+        let source = RevisionSource::of(root, &storage.prefix, records.iter());
         for place in source.places() {
             objects.extend(self.listed_object(&storage, &place).await?.map(|body| (place, body)));
         }
@@ -227,19 +225,20 @@ impl Client {
                 record.deploy().and_then(|deploy| deploy.expires_at).map(|at| (key.clone(), at / 1000)),
             );
             let root = lock_of(&key);
-            let in_tree =
-                |logical_id: &str| (root.clone(), id(path_of(&root, &key).unwrap_or_default(), logical_id));
-            on_record.extend(record.ids().map(in_tree));
+            let in_tree = |logical_id: &str| {
+                (root.clone(), StackPath::below(&root, &key).unwrap_or_default().join(logical_id))
+            };
+            on_record.extend(record.addresses().map(|address| in_tree(address)));
             // A resource that has moved to another stack only leaves the record.
-            let pending = record.pending_states().filter(|(_, state)| state.destination().is_none());
-            let stuck = record.resources().filter(|(_, state)| state.failed_delete().is_some());
+            let pending = record.pending_resources().filter(|(_, state)| state.destination().is_none());
+            let stuck = record.resource_states().filter(|(_, state)| state.failed_delete().is_some());
             waiting.extend(pending.chain(stuck).map(|(logical_id, _)| in_tree(logical_id)));
             unwanted.extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| in_tree(id)));
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
         for (key, id) in unwanted.intersection(&on_record).cloned().chain(waiting) {
-            found.pending_deletes.entry(key).or_default().insert(id);
+            found.pending_deletes.entry(key).or_default().insert(id.into());
         }
         Ok(found)
     }

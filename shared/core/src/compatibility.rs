@@ -1,8 +1,12 @@
 //! Names that programs may use because a released version of the client library has them in its signatures. cdkd itself uses none.
 //! The modules in which they stood export them again.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::address::ResourceAddress;
+use crate::name::PhysicalId;
 use crate::revision::history::RunKind;
-use crate::state::{Record, ResourceState};
+use crate::state::{Deploy, Record, ResourceState};
 use crate::timestamp::Timestamp;
 
 /// The earlier name of [`RunKind`].
@@ -17,7 +21,93 @@ pub mod planning {
     pub use crate::run::rollback as going_back;
 }
 
+impl ResourceState {
+    /// Returns [`Self::id`] as a text.
+    pub fn physical_id(&self) -> &str {
+        self.id()
+    }
+
+    /// Returns [`Self::type_name`] as a text.
+    pub fn resource_type(&self) -> &str {
+        self.type_name()
+    }
+
+    /// Returns [`Self::cloud_control_id`] as a text, which is empty if there is none.
+    pub fn identifier(&self) -> &str {
+        self.cloud_control_id().map_or("", PhysicalId::as_str)
+    }
+
+    /// Returns [`Self::cloud_control_parts`] as texts.
+    pub fn cloud_control_resources(&self) -> Vec<(String, String)> {
+        self.cloud_control_parts().into_iter().map(|(type_name, id)| (type_name.into(), id.into())).collect()
+    }
+
+    /// Returns [`Self::dependency_list`] as texts.
+    pub fn dependencies(&self) -> Vec<String> {
+        self.depends_on().map(String::from).collect()
+    }
+
+    /// Returns [`Self::depends_on`] as texts.
+    pub fn dependency_ids(&self) -> impl Iterator<Item = &str> {
+        self.depends_on().map(ResourceAddress::as_str)
+    }
+}
+
+fn texts<C: FromIterator<String>>(names: impl IntoIterator<Item = impl Into<String>>) -> C {
+    names.into_iter().map(Into::into).collect()
+}
+
+impl Deploy {
+    /// Returns [`ResourceAddress::all_pending_deletes`] as a text.
+    pub fn pending_id(address: &str) -> String {
+        ResourceAddress::from(address).all_pending_deletes().into()
+    }
+}
+
 impl Record {
+    /// Returns [`Self::exported_names`] as texts.
+    pub fn export_names(&self) -> Vec<String> {
+        texts(self.exported_names())
+    }
+
+    /// Returns [`Self::claimed_names`] as texts.
+    pub fn claims(&self) -> Vec<String> {
+        texts(self.claimed_names())
+    }
+
+    /// Returns [`Self::reserved_names`] as texts.
+    pub fn owned_names(&self) -> Vec<String> {
+        texts(self.reserved_names())
+    }
+
+    /// Returns [`Self::retired_exports`] as texts.
+    pub fn retired(&self) -> BTreeMap<String, BTreeSet<String>> {
+        self.retired_exports()
+            .into_iter()
+            .map(|(export, resources)| (export.into(), texts(resources)))
+            .collect()
+    }
+
+    /// Returns [`Self::resource_states`] with the addresses as texts.
+    pub fn resources(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
+        self.resource_states().map(|(address, state)| (address.as_str(), state))
+    }
+
+    /// Returns [`Self::addresses`] as texts.
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.addresses().map(ResourceAddress::as_str)
+    }
+
+    /// Returns [`Self::pending_resources`] with the addresses as texts.
+    pub fn pending_states(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
+        self.pending_resources().map(|(address, state)| (address.as_str(), state))
+    }
+
+    /// Returns [`Self::arrived_resources`] as texts.
+    pub fn arrivals(&self) -> impl Iterator<Item = &str> {
+        self.arrived_resources().map(ResourceAddress::as_str)
+    }
+
     /// Returns [`Self::expiry`] in milliseconds since 1970.
     pub fn expires_at(&self) -> Option<i64> {
         self.expiry().map(Timestamp::as_millis)

@@ -390,7 +390,11 @@ impl Error {
 
     /// Sets a hint with the candidate that is spelled most like `wanted`. If none is similar, the hint stays.
     #[must_use]
-    pub fn suggest<'a>(self, wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Self {
+    pub fn suggest<'a, N: AsRef<str> + ?Sized + 'a>(
+        self,
+        wanted: &str,
+        candidates: impl IntoIterator<Item = &'a N>,
+    ) -> Self {
         match nearest(wanted, candidates) {
             Some(near) => self.hint(format!("did you mean `{near}`?")),
             None => self,
@@ -567,9 +571,13 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// Finds the candidate that is spelled most like `wanted`, for hints such as "did you mean `Topic`?".
-pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a, N: AsRef<str> + ?Sized + 'a>(
+    wanted: &str,
+    candidates: impl IntoIterator<Item = &'a N>,
+) -> Option<&'a str> {
     candidates
         .into_iter()
+        .map(AsRef::as_ref)
         .map(|candidate| (strsim::jaro_winkler(&wanted.to_lowercase(), &candidate.to_lowercase()), candidate))
         .filter(|(score, _)| *score >= 0.75)
         .max_by(|a, b| a.0.total_cmp(&b.0))

@@ -8,6 +8,7 @@
 //! - The [`protocol`] of locks and journals returns one effect at a time as a value, and its caller carries that out.
 //! - The [`lifecycle`] of resources, and the searches in the log of deploys, are `async` and call a trait that their caller implements.
 
+pub mod address;
 pub mod arn;
 pub mod assembly;
 pub mod assets;

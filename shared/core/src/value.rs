@@ -20,6 +20,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Number, Value, json};
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 
 /// A reference to a secret. It does not contain the plaintext.
@@ -87,9 +88,9 @@ impl Secret {
 pub enum Reason {
     /// The value belongs to a resource that this run creates or replaces. `attribute` is `None` for the id of
     /// the resource.
-    Pending { logical_id: String, attribute: Option<String> },
+    Pending { address: ResourceAddress, attribute: Option<String> },
     /// The value is an attribute of a resource that this run updates, and the update may change it.
-    MayChange { logical_id: String, attribute: String },
+    MayChange { address: ResourceAddress, attribute: String },
     /// The value is a dynamic reference to `ssm`. Whether it is a secret depends on the type of the SSM
     /// parameter, which has to be looked up (requirement S3).
     Parameter { token: String },
@@ -102,12 +103,12 @@ pub enum Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::Pending { logical_id, attribute: None } => write!(f, "known after `{logical_id}`"),
-            Reason::Pending { logical_id, attribute: Some(name) } => {
-                write!(f, "known after `{logical_id}.{name}`")
+            Reason::Pending { address, attribute: None } => write!(f, "known after `{address}`"),
+            Reason::Pending { address, attribute: Some(name) } => {
+                write!(f, "known after `{address}.{name}`")
             }
-            Reason::MayChange { logical_id, attribute } => {
-                write!(f, "may change with `{logical_id}.{attribute}`")
+            Reason::MayChange { address, attribute } => {
+                write!(f, "may change with `{address}.{attribute}`")
             }
             Reason::Parameter { token } => write!(f, "known after `{token}` is read"),
             Reason::Unwritten { name } => write!(f, "known after the parameter `{name}` of SSM is written"),
@@ -574,12 +575,12 @@ fn piece_from_document(value: &Value) -> Option<Piece> {
 
 fn reason_to_document(reason: &Reason) -> Value {
     match reason {
-        Reason::Pending { logical_id, attribute: None } => json!({ "pending": logical_id }),
-        Reason::Pending { logical_id, attribute: Some(name) } => {
-            json!({ "pending": logical_id, "attribute": name })
+        Reason::Pending { address, attribute: None } => json!({ "pending": address }),
+        Reason::Pending { address, attribute: Some(name) } => {
+            json!({ "pending": address, "attribute": name })
         }
-        Reason::MayChange { logical_id, attribute } => {
-            json!({ "mayChange": logical_id, "attribute": attribute })
+        Reason::MayChange { address, attribute } => {
+            json!({ "mayChange": address, "attribute": attribute })
         }
         Reason::Parameter { token } => json!({ "parameter": token }),
         Reason::Unwritten { name } => json!({ "unwritten": name }),
@@ -590,9 +591,9 @@ fn reason_to_document(reason: &Reason) -> Value {
 fn reason_from_document(value: &Value) -> Option<Reason> {
     let attribute = value["attribute"].as_str().map(str::to_owned);
     if let Some(logical_id) = value["pending"].as_str() {
-        Some(Reason::Pending { logical_id: logical_id.to_owned(), attribute })
+        Some(Reason::Pending { address: logical_id.into(), attribute })
     } else if let Some(logical_id) = value["mayChange"].as_str() {
-        Some(Reason::MayChange { logical_id: logical_id.to_owned(), attribute: attribute? })
+        Some(Reason::MayChange { address: logical_id.into(), attribute: attribute? })
     } else if let Some(token) = value["parameter"].as_str() {
         Some(Reason::Parameter { token: token.to_owned() })
     } else if let Some(name) = value["unwritten"].as_str() {
@@ -680,7 +681,7 @@ mod tests {
 
     #[test]
     fn an_unknown_part_has_its_reason() {
-        let reason = Reason::Pending { logical_id: "Queue".into(), attribute: Some("Arn".into()) };
+        let reason = Reason::Pending { address: "Queue".into(), attribute: Some("Arn".into()) };
         let mut text = Text::plain("arn: ");
         text.push(Piece::Unknown(reason.clone()));
         let node = Node::List(vec![Node::Text(text)]);

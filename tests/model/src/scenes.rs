@@ -22,7 +22,7 @@ fn with_producer(mut world: World, stack: &str, export: &str) -> World {
     let mut state = ResourceState::new(QUEUE, &id);
     state.set_properties(json!({ "VisibilityTimeout": 1 }));
     let mut record = deployed(&key);
-    record.put_resource("Q", state);
+    record.put_resource(&"Q".into(), state);
     let mut document: serde_json::Value = serde_json::from_slice(&record.to_bytes()).unwrap_or_default();
     document["outputs"] = json!({ export: id });
     document["exportNames"] = json!([export]);
@@ -36,7 +36,7 @@ fn with_producer(mut world: World, stack: &str, export: &str) -> World {
 fn with_nested_producer(world: World, stack: &str, export: &str) -> World {
     let root = key(stack);
     let mut record = deployed(&root);
-    record.put_resource("N", ResourceState::new(NESTED, "id of the nested stack"));
+    record.put_resource(&"N".into(), ResourceState::new(NESTED, "id of the nested stack"));
     let mut world = with_producer(world, &format!("{stack}~N"), export);
     world.records.insert(root, Print::new(record));
     world
@@ -50,7 +50,7 @@ fn with_consumer(mut world: World, stack: &str, producer: &str, export: &str) ->
     let mut state = ResourceState::new(PARAMETER, &id);
     state.set_properties(json!({ "Type": "String", "Value": value }));
     let mut record = deployed(&key);
-    record.put_resource("R", state);
+    record.put_resource(&"R".into(), state);
     let mut document: serde_json::Value = serde_json::from_slice(&record.to_bytes()).unwrap_or_default();
     document["imports"] =
         json!([{ "exportName": export, "sourceStack": producer, "sourceRegion": "us-east-1" }]);

@@ -345,7 +345,7 @@ fn imports(record: &mut Record) {
 }
 
 fn takes_x(record: &mut Record) {
-    withdraw(record, ["X"]);
+    withdraw(record, [&"X".into()]);
 }
 
 fn goes(record: &mut Record) {
@@ -460,7 +460,7 @@ fn e25_a_producer_made_anew_between_the_two_looks_is_seen() {
 #[test]
 fn e4_of_two_that_claim_a_name_at_most_one_has_it() {
     fn claims(record: &mut Record) {
-        claim(record, ["N"]);
+        claim(record, [&"N".into()]);
     }
     let start = world();
     let claiming = |stack: &str| {

@@ -5,11 +5,11 @@ use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::plan::{self, Recorded};
 use cdkd_core::provider;
 use cdkd_core::schema::{self, PropertyPath, TypeSchema};
 use cdkd_core::secrets::placeholders::SecretPlaceholders;
-use cdkd_core::state::tree::parts;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::{Resources, ValueSources};
 use cdkd_core::value::Node;
@@ -32,17 +32,18 @@ impl OfflineStack {
         // collected.
         let custom_attributes = RefCell::default();
         for step in &planned.plan.applies {
-            let id = &step.logical_id;
+            let id = &step.address;
             let (_, resource) = tree.resource(id).ok_or_else(|| unexpected_unknown(id))?;
             let mut row = {
                 let resources = SampleResources { record: &record, custom_attributes: &custom_attributes };
                 let known = ValueSources { resources: &resources, imports: &AllImports };
                 let node = tree.properties(id, known)?;
-                if tree.stack(id).is_ok() {
-                    let stack_id = planned.plan.nested.get(id).ok_or_else(|| unexpected_unknown(id))?;
+                if tree.stack(&id.nested_stack()).is_ok() {
+                    let stack_id =
+                        planned.plan.nested.get(id.as_str()).ok_or_else(|| unexpected_unknown(id))?;
                     let mut row = ResourceState::new(&resource.type_name, stack_id);
                     row.set_properties(node.stored().map_err(|_| unexpected_unknown(id))?);
-                    let outputs = tree.attributes(id, known)?.into_iter();
+                    let outputs = tree.attributes(&id.nested_stack(), known)?.into_iter();
                     let outputs = outputs
                         .map(|(name, value)| Ok((name, value.stored().map_err(|_| unexpected_unknown(id))?)));
                     row.set_attributes(outputs.collect::<Result<_>>()?);
@@ -51,7 +52,7 @@ impl OfflineStack {
                     let schema = provider::schema_of(&resource.type_name)?;
                     let (body, placeholders) =
                         SecretPlaceholders::of(&node).map_err(|_| unexpected_unknown(id))?;
-                    let mut body = plan::with_stack_tags(&schema, body, &tree.tags(parts(id).0, known)?);
+                    let mut body = plan::with_stack_tags(&schema, body, &tree.tags(&id.stack(), known)?);
                     schema::coerce(&schema, &mut body);
                     let mut row = ResourceState::new(&resource.type_name, &format!("id-of-{id}"));
                     row.set_marked(&body, &placeholders);
@@ -73,7 +74,7 @@ impl OfflineStack {
             let mut attributes = row.attributes();
             attributes.insert(name.clone(), Value::String(sample_value(&name, &id)));
             row.set_attributes(attributes);
-            record.put_resource(&id, row);
+            record.put_resource(&id.as_str().into(), row);
         }
         Ok(record)
     }
@@ -87,14 +88,14 @@ struct SampleResources<'r> {
 }
 
 impl Resources for SampleResources<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
+    fn reference(&self, logical_id: &ResourceAddress) -> Node {
         Recorded(self.record).reference(logical_id)
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
+    fn attribute(&self, logical_id: &ResourceAddress, name: &str) -> Result<Node> {
         let row = self.record.resource(logical_id);
         if row.is_some_and(|row| schema::is_custom(row.resource_type())) {
-            self.custom_attributes.borrow_mut().insert((logical_id.to_owned(), name.to_owned()));
+            self.custom_attributes.borrow_mut().insert((logical_id.to_string(), name.to_owned()));
             return Ok(Node::text(sample_value(name, logical_id)));
         }
         Recorded(self.record).attribute(logical_id, name)

@@ -1,7 +1,8 @@
 //! Plans a stack without an account. Other stacks have every value that it reads, and every lookup has an answer.
 
+use cdkd_core::address::StackPath;
 use cdkd_core::assembly::SelectedStack;
-use cdkd_core::name::{Account, RecordKey};
+use cdkd_core::name::{Account, ExportName, RecordKey};
 use cdkd_core::plan::{self, Plan, show};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::{DeployTask, RunConfig, StackConfig, Task};
@@ -19,7 +20,7 @@ use cdkd_core::{Error, Result};
 pub(crate) struct AllImports;
 
 impl Imports for AllImports {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(Node::text(format!("export-{export}")))
     }
 
@@ -50,7 +51,7 @@ impl OfflineStack {
         config.notification_arns.clone_from(&stack.notification_arns);
         config.parameters.manifest.clone_from(&stack.parameters);
         let nested = stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone()));
-        let documents = [(String::new(), stack.template.clone())].into_iter().chain(nested);
+        let documents = [(StackPath::ROOT, stack.template.clone())].into_iter().chain(nested);
         let mut inputs = StackInputs::new(config, documents.collect())?;
         for (name, parameter) in &inputs.template.parameters {
             if parameter.default.is_none() && !stack.parameters.contains_key(name) {
@@ -69,7 +70,7 @@ impl OfflineStack {
     /// # Errors
     /// Returns the errors of the template.
     pub fn of_template(key: &RecordKey, template: &[u8]) -> Result<Self> {
-        let inputs = StackInputs::new(StackConfig::new(key), [(String::new(), template.to_vec())].into())?;
+        let inputs = StackInputs::new(StackConfig::new(key), [(StackPath::ROOT, template.to_vec())].into())?;
         Self::new(inputs, &"123456789012".parse()?)
     }
 

@@ -121,8 +121,8 @@ impl Addition {
         let properties = json!({ "DelaySeconds": self.queue.mark, "KmsMasterKeyId": NOTHING });
         let mut cloud = account.cloud.borrow_mut();
         let url = cloud.create(&actor, QUEUE, properties.clone()).ok()?;
-        let attributes =
-            ["Arn", "QueueUrl", "QueueName"].map(|name| (name, cloud.resources[&url].attribute(&url, name)));
+        let attributes = ["Arn", "QueueUrl", "QueueName"]
+            .map(|name| (name, cloud.resources[&url].attribute(&url.as_str().into(), name)));
         record
             .as_object_mut()?
             .retain(|field, _| format.keeps_fields || FIELDS_OF_TOOL.contains(&field.as_str()));

@@ -215,7 +215,7 @@ impl Durations {
             let is_identity = ["AWS::IAM::Role", "AWS::IAM::InstanceProfile"].contains(&needed);
             start = start.max(if is_create && is_identity && service_of(type_name) != "iam" {
                 ends.done + IAM_DELAY
-            } else if plan::can_use_early(type_name, needed) && !awaited.contains(&need) {
+            } else if plan::can_use_early(&type_name.into(), &needed.into()) && !awaited.contains(&need) {
                 ends.usable
             } else {
                 ends.done

@@ -25,9 +25,9 @@ impl CloudControlProvider<'_> {
 impl Provider for CloudControlProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let Intent { operation, type_name, client_token, identifier, .. } = call.intent;
+            let Intent { operation, type_name, client_token, .. } = call.intent;
             let cloud = &self.0.cloud;
-            let identifier = identifier.as_deref().unwrap_or_default();
+            let identifier = call.intent.target();
             let body = self.0.secrets.live(call.intent)?;
             let request = async {
                 match operation {

@@ -6,10 +6,10 @@ use std::future::ready;
 
 use cdkd_aws::providers::custom;
 use cdkd_core::Result;
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderResult, Sent, Status, refusal};
 use cdkd_core::services::Operation;
-use cdkd_core::state::tree::parts;
 use serde_json::Value;
 
 use crate::context::Context;
@@ -49,7 +49,7 @@ impl<'s> CustomProvider<'s> {
         if let Some(data) = progress.model.take()
             && let Some(call) = call.filter(|call| call.intent.operation != Operation::Delete)
         {
-            let address = Address::from_call(call, progress.identifier.as_deref());
+            let address = Address::from_call(call, progress.identifier.as_ref());
             let store = self.context.attribute_store(address);
             progress.model = Some(secrets.data(data, &self.context.flow(address), &store).await?);
         }
@@ -66,9 +66,9 @@ impl<'s> CustomProvider<'s> {
     }
 
     /// Returns the `AWS::StackId` of the stack that contains a resource.
-    fn stack_id(&self, logical_id: &str) -> String {
+    fn stack_id(&self, address: &ResourceAddress) -> String {
         let record = self.context.record.borrow();
-        let nested = record.resource(parts(logical_id).0).map(|state| state.physical_id().to_owned());
+        let nested = record.resource(&address.stack()).map(|state| state.id().to_string());
         let own = || record.deploy().map(|deploy| deploy.stack_id);
         nested.or_else(own).unwrap_or_else(|| self.context.session.stack_id.clone())
     }
@@ -78,7 +78,7 @@ impl Provider for CustomProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let Context { session, secrets, .. } = self.context;
-            let stack_id = self.stack_id(&call.intent.logical_id);
+            let stack_id = self.stack_id(&call.intent.address);
             let response = self
                 .handlers
                 .ask(&secrets.reader, call.intent, &session.run, &stack_id, &session.key.region)

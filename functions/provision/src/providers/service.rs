@@ -2,11 +2,11 @@
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::{PhysicalId, ResourceType};
 use cdkd_core::provider::{
     Address, Progress, Provider, ProviderKind, ProviderResult, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
 };
 use cdkd_core::services::{Checkpoint, Operation, Task, deletes, dynamodb_indexes};
-use cdkd_core::state::tree::parts;
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 
@@ -21,8 +21,8 @@ impl Provider for ServiceProvider<'_> {
             let states = call.states()?;
             let body = &call.intent.body;
             let task = call.task(&states, self.0.account(), self.0.region());
-            let type_name = task.type_name;
-            let identifier = task.identifier;
+            let type_name = &call.intent.type_name;
+            let identifier = call.intent.target();
             if let Some(state) = call.state
                 && task.operation == Operation::Update
             {
@@ -34,7 +34,7 @@ impl Provider for ServiceProvider<'_> {
                 if body[WITH_OPTIONS].is_object() {
                     let snapshot = deletes::snapshot_name(
                         session.key.stack.as_str(),
-                        parts(&call.intent.logical_id).1,
+                        &call.intent.address.logical_id(),
                         task.mark,
                     );
                     let snapshot = (body[WITH_SNAPSHOT] == true).then_some(snapshot.as_str());
@@ -114,9 +114,9 @@ impl Provider for ServiceProvider<'_> {
 
     fn find_existing<'a>(
         &'a self,
-        type_name: &'a str,
+        type_name: &'a ResourceType,
         desired: &'a Value,
-    ) -> Pending<'a, ProviderResult<Option<String>>> {
+    ) -> Pending<'a, ProviderResult<Option<PhysicalId>>> {
         Box::pin(async move {
             let response =
                 self.0.services.find_existing(self.0.account(), self.0.region(), type_name, desired).await;

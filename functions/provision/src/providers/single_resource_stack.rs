@@ -10,6 +10,7 @@ use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
+use cdkd_core::name::{PhysicalId, ResourceType};
 use cdkd_core::protocol::call::attributes;
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::single_resource_stack::{self, is_made_by_cloudformation};
@@ -100,7 +101,7 @@ impl Provider for StackProvider<'_> {
         desired: &'a Value,
     ) -> Pending<'a, ProviderResult<bool>> {
         Box::pin(async move {
-            let schema = self.schema(state.resource_type()).await?;
+            let schema = self.schema(state.type_name()).await?;
             Ok(schema.is_none_or(|schema| schema.may_replace(state.properties(), desired)))
         })
     }
@@ -170,12 +171,12 @@ impl<'s> StackProvider<'s> {
         let handle = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
             let record = record.borrow();
             record
-                .resources()
-                .find(|(_, state)| state.stack().is_some() && state.physical_id() == url)
+                .resource_states()
+                .find(|(_, state)| state.stack().is_some() && state.id() == url)
                 .map(|(id, state)| (id.to_owned(), state.clone()))
         });
         let state = if intent.operation == Operation::Update {
-            record.borrow().resource(&intent.logical_id)
+            record.borrow().resource(&intent.address)
         } else {
             None
         };
@@ -186,11 +187,11 @@ impl<'s> StackProvider<'s> {
                     Ok(stack) => state.set_stack(&stack),
                     Err(refused) => return Ok(Err(refused)),
                 }
-                let imported = Change::Put { logical_id: intent.logical_id.clone(), state: state.clone() };
+                let imported = Change::Put { address: intent.address.clone(), state: state.clone() };
                 session.journal.append(vec![Entry::Change(imported.clone())]).await?;
                 imported.apply(&mut record.borrow_mut());
             }
-            intent.identifier = state.stack().map(str::to_owned);
+            intent.identifier = state.stack().map(PhysicalId::from);
             if let Err(refused) = self.context.stacks().check_update(&intent, &state, desired).await {
                 return Ok(Err(refused));
             }
@@ -211,7 +212,7 @@ impl<'s> StackProvider<'s> {
     }
 
     /// Notes that a call has begun, in case it is that of a wait condition.
-    async fn note_wait(&self, type_name: &str, properties: &Value, request_token: &str) {
+    async fn note_wait(&self, type_name: &ResourceType, properties: &Value, request_token: &str) {
         let Some(url) = single_resource_stack::handle(type_name, properties) else { return };
         self.waiting.borrow_mut().insert(request_token.to_owned(), url.to_owned());
         if self.has_failed.get() {
@@ -223,15 +224,15 @@ impl<'s> StackProvider<'s> {
     /// there is nothing to update. A template with a macro is updated in any case, so there the record tells whether anything was
     /// changed.
     async fn undo_changes(&self, intent: &Intent, progress: Progress) -> Result<ProviderResult<Progress>> {
-        let type_name = intent.type_name.as_str();
+        let type_name = &intent.type_name;
         let is_update = intent.operation == Operation::Update && !is_made_by_cloudformation(type_name);
         let has_ended = progress.status == Status::Success;
-        let state = self.context.record.borrow().resource(&intent.logical_id).filter(|state| {
+        let state = self.context.record.borrow().resource(&intent.address).filter(|state| {
             let has_macro = state.properties().get(TRANSFORM).is_some();
             is_update && (has_ended || has_macro && state.changed_by_hand().next().is_some())
         });
         let Some(state) = state else { return Ok(Ok(progress)) };
-        let identifier = state.physical_id();
+        let identifier = state.id();
         let found = match self.context.cloud.read(type_name, identifier).await {
             Ok(found) => found,
             Err(refused) => return Ok(Err(refused)),
@@ -292,7 +293,7 @@ impl<'s> StackProvider<'s> {
     }
 
     /// Returns the schema of a type. Only the registry of the account has those that the table lacks.
-    async fn schema(&self, type_name: &str) -> ProviderResult<Option<TypeSchema>> {
+    async fn schema(&self, type_name: &ResourceType) -> ProviderResult<Option<TypeSchema>> {
         if schema::is_listed(type_name) || schema::is_custom(type_name) {
             return Ok(schema::lookup(type_name).map(Cow::into_owned));
         }
@@ -300,7 +301,7 @@ impl<'s> StackProvider<'s> {
         match invocation.cloudformation.registered_type(&key.region, type_name).await {
             Err(refused) if !refused.may_pass() => {
                 tracing::warn!(
-                    type_name,
+                    %type_name,
                     error = refused.message,
                     "the attributes of a resource are not known"
                 );
@@ -312,7 +313,7 @@ impl<'s> StackProvider<'s> {
 
     /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
     async fn with_attributes(&self, call: Sent<'_>, mut progress: Progress) -> ProviderResult<Progress> {
-        let type_name = progress.request_token.split('|').nth(2).unwrap_or_default();
+        let type_name = &ResourceType::from(progress.request_token.split('|').nth(2).unwrap_or_default());
         let reported = progress.model.as_mut().and_then(Value::as_object_mut);
         if progress.status == Status::Success
             && let (Some(reported), Some(schema)) = (reported, self.schema(type_name).await?)
@@ -322,11 +323,13 @@ impl<'s> StackProvider<'s> {
         {
             // The identifier of these types is what `Ref` returns.
             self.context.wait_for_turn(READS).await;
-            let model = match self.context.cloud.read(type_name, &reference).await {
+            let model = match self.context.cloud.read(type_name, PhysicalId::borrowed(&reference)).await {
                 Err(refused) if refused.may_pass() => return Err(refused),
                 response => response.ok().flatten().unwrap_or_default(),
             };
-            let model = self.context.masked_model(model, Address::from_call(call, Some(&reference)));
+            let model = self
+                .context
+                .masked_model(model, Address::from_call(call, Some(PhysicalId::borrowed(&reference))));
             let mut read = attributes(&schema, &model);
             // Nobody reads such a resource later, when a template asks for one of these.
             let more = schema.more_attributes.iter();

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::CaughtError;
 use cdkd_aws::store::stack::{Session, StackRecordStore, unlock_stack};
+use cdkd_core::address::StackPath;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::config::RunConfig;
@@ -251,7 +252,7 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         return records.delete().await;
     }
     records.save().await?;
-    if session.run.operation != RunOperation::Deploy || records.stored("").is_none() {
+    if session.run.operation != RunOperation::Deploy || records.stored(&StackPath::ROOT).is_none() {
         return Ok(());
     }
     // The run may have written a revision that it has not published, or published one in the place of another.

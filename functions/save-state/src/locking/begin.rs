@@ -8,6 +8,7 @@ use cdkd_aws::references::View;
 use cdkd_aws::store::estate::Estate;
 use cdkd_aws::store::stack::{Session, Taken};
 use cdkd_aws::{Invocation, settings};
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::assembly::input::DestroyInput;
 use cdkd_core::error::Cause;
 use cdkd_core::input::options::LockTimeout;
@@ -29,7 +30,7 @@ use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::{Run, RunOperation, StackRef};
 use cdkd_core::state::stack_id::new_stack_id;
-use cdkd_core::state::tree::{NESTED, path_of};
+use cdkd_core::state::tree::NESTED;
 use cdkd_core::state::{Change, Record};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Kind, Result};
@@ -133,7 +134,7 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
             let reviews = config.deploy()?.needs_preparing()
                 || begun
                     .iter()
-                    .any(|one| one.record.has_unfinished_moves() || !one.record.retired().is_empty());
+                    .any(|one| one.record.has_unfinished_moves() || !one.record.retired_exports().is_empty());
             // Publishing may have written documents about some of the stacks.
             let mut earlier: BTreeMap<RecordKey, _> =
                 stacks.into_iter().map(|stack| (stack.key(), stack.documents)).collect();
@@ -344,7 +345,7 @@ async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
         return Uses::on_record(keys, [], RunOperation::Deploy);
     }
     let has_nested =
-        |one: &LockedStack| one.record.resources().any(|(_, state)| state.resource_type() == NESTED);
+        |one: &LockedStack| one.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
     let parents: Vec<&RecordKey> =
         keys.iter().zip(begun).filter(|(_, one)| has_nested(one)).map(|(key, _)| key).collect();
     let nested =
@@ -622,7 +623,7 @@ fn producers(
         let mut is_whole = true;
         for (own, record) in records.iter().filter(|(own, _)| lock_of(own) == *key) {
             is_whole &= record.is_ok();
-            let path = path_of(key, own).unwrap_or_default().to_owned();
+            let path = StackPath::below(key, own).unwrap_or_default().to_owned();
             readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
         }
         let intent = destroy_intent(key, &readable, retained);
@@ -669,8 +670,8 @@ async fn check_retain(
         if let Ok(record) = record
             && keys.contains(&lock_of(key))
         {
-            known.extend(record.resources().map(|(id, _)| id.to_owned()));
-            known.extend(record.pending_deletes().into_iter().map(|pending| pending.logical_id));
+            known.extend(record.resource_states().map(|(id, _)| id.to_owned()));
+            known.extend(record.pending_deletes().into_iter().map(|pending| pending.address().clone()));
         }
     }
     // What a dead run has created may be only in its journal.
@@ -684,19 +685,19 @@ async fn check_retain(
         );
         error
             .hint("name the logical id of a resource in the stacks that are destroyed")
-            .suggest(id.as_str(), known.iter().map(String::as_str))
+            .suggest(id.as_str(), known.iter())
     });
     Error::all(errors.collect())
 }
 
 /// Returns the logical ids that a journal mentions.
-fn logical_ids(journal: &Journal) -> Vec<String> {
-    let open = journal.open.iter().map(|open| open.intent.logical_id.clone());
+fn logical_ids(journal: &Journal) -> Vec<ResourceAddress> {
+    let open = journal.open.iter().map(|open| open.intent.address.clone());
     let changed = journal.changes.iter().map(|change| match change {
-        Change::Put { logical_id, .. }
-        | Change::Remove { logical_id }
-        | Change::FailedUpdate { logical_id, .. } => logical_id.clone(),
-        Change::Later(pending) | Change::Forget(pending) => pending.logical_id.clone(),
+        Change::Put { address, .. } | Change::Remove { address } | Change::FailedUpdate { address, .. } => {
+            address.clone()
+        }
+        Change::Later(pending) | Change::Forget(pending) => pending.address().clone(),
     });
     open.chain(changed).collect()
 }
@@ -766,8 +767,8 @@ mod tests {
         };
         let journal = Journal {
             changes: vec![
-                Change::Put { logical_id: "A".into(), state: cdkd_core::state::ResourceState::new("T", "p") },
-                Change::Remove { logical_id: "B".into() },
+                Change::Put { address: "A".into(), state: cdkd_core::state::ResourceState::new("T", "p") },
+                Change::Remove { address: "B".into() },
                 Change::Later(pending("C")),
                 Change::Forget(pending("D")),
             ],

@@ -229,7 +229,8 @@ async fn commit_deploy(
     };
 
     // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
-    let lists_nested = begun.nested().next().is_some() && (plan.kept.is_empty() || !plan.deletes.is_empty());
+    let lists_nested =
+        begun.nested().next().is_some() && (plan.stored_templates.is_empty() || !plan.deletes.is_empty());
     let listing_of_nested =
         async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
     let (changed, own, nested) = futures::join!(saving, listing, listing_of_nested);
@@ -239,7 +240,7 @@ async fn commit_deploy(
     let summary =
         Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());
-    let settling = stabilizing_resources(&records.record);
+    let settling = stabilizing_resources(&records.record).into_iter().map(String::from).collect();
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
     Ok((Ended { execution, summary, report, without_handlers }, obsolete))
 }

@@ -49,7 +49,7 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
             tracing::error!(
                 not_stable = 1,
                 stack = %key,
-                resource = resource.logical_id,
+                resource = %resource.address,
                 request = resource.request_token,
                 "AWS could not finish a resource after its run had ended; deploy the stack again to replace it"
             );

@@ -11,7 +11,7 @@ use aws_sdk_cloudcontrol::Client;
 use aws_sdk_cloudcontrol::config::Builder;
 use aws_sdk_cloudcontrol::types::{Operation, OperationStatus, ProgressEvent, ResourceRequestStatusFilter};
 use cdkd_core::json::{self, Fault};
-use cdkd_core::name::Region;
+use cdkd_core::name::{PhysicalId, Region, ResourceType};
 use cdkd_core::provider::{Progress, ProviderResult, Refused, Status};
 use cdkd_core::schema::secret_identifier::concealed;
 use cdkd_core::timestamp::Timestamp;
@@ -50,7 +50,7 @@ impl CloudControl {
     /// Starts to create a resource. `desired` are its properties.
     pub async fn create(
         &self,
-        type_name: &str,
+        type_name: &ResourceType,
         desired: &Plaintext,
         client_token: &str,
     ) -> ProviderResult<Progress> {
@@ -66,8 +66,8 @@ impl CloudControl {
     /// Starts to update a resource. `patch` is a JSON Patch (RFC 6902).
     pub async fn update(
         &self,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
         patch: &Plaintext,
         client_token: &str,
     ) -> ProviderResult<Progress> {
@@ -91,8 +91,8 @@ impl CloudControl {
     /// Starts to delete a resource.
     pub async fn delete(
         &self,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
         client_token: &str,
     ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
@@ -115,8 +115,8 @@ impl CloudControl {
     /// `since`. Cloud Control keeps requests for seven days.
     pub async fn delete_since(
         &self,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
         since: Timestamp,
     ) -> ProviderResult<Option<Progress>> {
         let mut pages = self
@@ -146,7 +146,11 @@ impl CloudControl {
     }
 
     /// Reads the model of a resource. Returns `None` if the resource does not exist.
-    pub async fn read(&self, type_name: &str, identifier: &str) -> ProviderResult<Option<Value>> {
+    pub async fn read(
+        &self,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
+    ) -> ProviderResult<Option<Value>> {
         let revealed = match self.revealed(type_name, identifier).await {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,
@@ -195,7 +199,7 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
     Progress {
         request_token: event.request_token.unwrap_or_default(),
         status,
-        identifier: identifier.as_deref().map(conceal),
+        identifier: identifier.as_deref().map(conceal).map(Into::into),
         // A model that cannot be parsed is left out. The resource is then read separately, which reports the
         // error.
         model: event.resource_model.and_then(|text| model(&text).ok()),

@@ -15,7 +15,7 @@ use std::time::Duration;
 use aws_sdk_s3::presigning::PresigningConfig;
 use cdkd_core::arn::Arn;
 use cdkd_core::json::{self, Fault};
-use cdkd_core::name::Region;
+use cdkd_core::name::{PhysicalId, Region};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Refused, Status, custom};
 use cdkd_core::services::Operation;
 use cdkd_core::timestamp::Timestamp;
@@ -95,7 +95,7 @@ fn response_key(run: &Run, client_token: &str) -> String {
 #[derive(Debug, PartialEq)]
 struct HandlerResponse {
     fault: Option<String>,
-    physical_id: Option<String>,
+    physical_id: Option<PhysicalId>,
     no_echo: bool,
     data: Map<String, Value>,
 }
@@ -133,7 +133,7 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
             "the `PhysicalResourceId` of the response has more than {LONGEST_ID} characters"
         ));
     }
-    Ok(HandlerResponse { fault, physical_id, no_echo, data })
+    Ok(HandlerResponse { fault, physical_id: physical_id.map(Into::into), no_echo, data })
 }
 
 /// The handlers of custom resources, and what they have answered.
@@ -161,7 +161,7 @@ impl<'i> Handlers<'i> {
         let node = Node::from_document(&intent.body)?;
         let (bucket, object) = self.locate(&key);
         let url = response_url(&self.0.aws.store.client(&bucket).await?, &bucket, object).await?;
-        let (_, logical_id) = cdkd_core::state::tree::parts(&intent.logical_id);
+        let (_, logical_id) = intent.address.parts();
         let mut handler = Err(Error::new(Code::InternalError, "a call of a handler has no properties"));
         let event = secrets.body(&node, &intent.versions, |body| {
             let properties = &body["ResourceProperties"];
@@ -235,14 +235,14 @@ impl<'i> Handlers<'i> {
     }
 
     async fn read_handler_response(&self, ticket: &Ticket, run: &Run) -> Result<ProviderResult<Progress>> {
-        let progress = |status: Status, identifier: Option<String>, model: Option<Value>| {
+        let progress = |status: Status, identifier: Option<PhysicalId>, model: Option<Value>| {
             Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
         };
         // A failed create may have left something without naming it. It is then deleted under a physical id
         // that cdkd makes up.
         let nameless = || {
             let name = ticket.call().get(..16).unwrap_or_default();
-            (ticket.operation == Operation::Create).then(|| format!("cdkd-{name}"))
+            (ticket.operation == Operation::Create).then(|| PhysicalId::from(format!("cdkd-{name}")))
         };
         let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
         // One byte more than allowed is enough to see that a response is too long.
@@ -509,13 +509,18 @@ mod tests {
     fn s20_answers() {
         let fine = |id: Option<&str>, no_echo: bool, data: Value| {
             let data = data.as_object().cloned().unwrap_or_default();
-            Ok(HandlerResponse { fault: None, physical_id: id.map(str::to_owned), no_echo, data })
+            Ok(HandlerResponse {
+                fault: None,
+                physical_id: id.map(str::to_owned).map(Into::into),
+                no_echo,
+                data,
+            })
         };
         let fault = |why: &str, id: Option<&str>| {
             let fault = Some(why.to_owned());
             Ok(HandlerResponse {
                 fault,
-                physical_id: id.map(str::to_owned),
+                physical_id: id.map(str::to_owned).map(Into::into),
                 no_echo: false,
                 data: Map::new(),
             })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cdkd_core::name::Region;
+use cdkd_core::name::{PhysicalId, Region, ResourceType};
 use cdkd_core::provider::{Progress, ProviderResult, Status};
 use cdkd_core::services::deletes::{State, begin, end, is_missing, poll_request, state};
 use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
@@ -28,8 +28,8 @@ impl ServiceApis {
     pub async fn begin_delete(
         &self,
         region: &Region,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
         snapshot: Option<&str>,
         options: &Value,
     ) -> ProviderResult<Progress> {
@@ -56,8 +56,8 @@ impl ServiceApis {
     pub async fn find_delete(
         &self,
         region: &Region,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
         // The snapshot of a volume cannot be found without its id.
         let request =
@@ -97,7 +97,7 @@ impl ServiceApis {
             }
             State::UnderWay | State::Other(_) => Status::InProgress,
         };
-        let progress = under_way(type_name, snapshot, identifier);
+        let progress = under_way(&type_name.into(), snapshot, &identifier.into());
         Ok(Progress { request_token: request_token.to_owned(), status, ..progress })
     }
 
@@ -116,7 +116,7 @@ impl ServiceApis {
     }
 }
 
-fn under_way(type_name: &str, snapshot: &str, identifier: &str) -> Progress {
+fn under_way(type_name: &ResourceType, snapshot: &str, identifier: &PhysicalId) -> Progress {
     let now = settings::now();
     Progress {
         request_token: format!("{TOKEN}{}|{type_name}|{snapshot}|{identifier}", now.as_millis()),

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use cdkd_core::name::{Account, Region};
+use cdkd_core::name::{Account, PhysicalId, Region, ResourceType};
 use cdkd_core::provider::ProviderResult;
 use cdkd_core::services;
 use serde_json::Value;
@@ -26,8 +26,8 @@ impl LiveResources<'_> {
     /// Control does not find (requirement P23).
     pub async fn read(
         &self,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
         schedule: Option<&Schedule>,
     ) -> ProviderResult<Option<Value>> {
         match schedule {

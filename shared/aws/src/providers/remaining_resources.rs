@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use cdkd_core::name::ResourceType;
 use cdkd_core::protocol::stack_status::failure_of;
 use cdkd_core::provider::single_resource_stack::{self, policy_without_replacement};
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Status, mark};
@@ -79,7 +80,7 @@ impl<'a> Call<'a> {
         let Self { operation, type_name, address, mark } = self;
         Progress {
             request_token: format!("{TOKEN}{}|{type_name}|{address}|{mark}", operation.name()),
-            identifier: (status == Status::Success).then(|| address.to_string()),
+            identifier: (status == Status::Success).then(|| address.to_string().into()),
             retry_after: Some(settings::now() + NEXT_POLL),
             status,
             model,
@@ -185,14 +186,14 @@ impl RemainingResource<'_> {
             self.delete_empty_stack().await?;
         }
         let attributes = match &found {
-            Some(found) => Some(self.attributes(call.type_name, found).await?),
+            Some(found) => Some(self.attributes(&call.type_name.into(), found).await?),
             None => None,
         };
         Ok(call.progress(Status::Success, attributes))
     }
 
     /// Returns the attributes that the stack shows, or `None` if it does not have the resource.
-    pub async fn read(&self, type_name: &str) -> ProviderResult<Option<Value>> {
+    pub async fn read(&self, type_name: &ResourceType) -> ProviderResult<Option<Value>> {
         // An update that is under way may be rolled back.
         let has_it = |found: &Found| found.template["Resources"].get(self.address.logical_id).is_some();
         let Some(found) = self.wait().await?.filter(has_it) else { return Ok(None) };
@@ -207,7 +208,7 @@ impl RemainingResource<'_> {
         Ok(self.events().await?.first().is_some_and(|last| last["ResourceStatus"] == "DELETE_FAILED"))
     }
 
-    async fn attributes(&self, type_name: &str, found: &Found) -> ProviderResult<Value> {
+    async fn attributes(&self, type_name: &ResourceType, found: &Found) -> ProviderResult<Value> {
         let own = self.address.own_outputs(&outputs(&found.description));
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own));

@@ -24,9 +24,8 @@ pub struct Schedule {
 impl Schedule {
     /// Returns the schedule of a resource state if it is in a group that Cloud Control does not look at.
     pub fn of_state(state: &ResourceState) -> Option<Self> {
-        let group =
-            cdkd_core::resource_types::facts(state.resource_type()).hidden_scope(state.properties())?;
-        Some(Self { group, name: state.physical_id().to_owned() })
+        let group = cdkd_core::resource_types::facts(state.type_name()).hidden_scope(state.properties())?;
+        Some(Self { group, name: state.id().to_string() })
     }
 }
 
@@ -37,7 +36,7 @@ impl CloudControl {
             Ok(_) => Ok(Progress {
                 request_token: String::new(),
                 status: Status::Success,
-                identifier: Some(schedule.name.clone()),
+                identifier: Some(schedule.name.clone().into()),
                 model: None,
                 retry_after: None,
             }),

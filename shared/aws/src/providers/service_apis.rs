@@ -17,7 +17,7 @@ use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::{Account, Region, RoleArn};
+use cdkd_core::name::{Account, PhysicalId, Region, ResourceType, RoleArn};
 use cdkd_core::provider::diagnosis::secret_arns;
 use cdkd_core::provider::{Progress, ProviderResult, call_service, reading};
 use cdkd_core::resource_types::Service;
@@ -74,7 +74,7 @@ impl ServiceApis {
     }
 
     /// Refuses to change a resource with more rights than its stack has.
-    pub fn check_may_change(&self, type_name: &str) -> ProviderResult<()> {
+    pub fn check_may_change(&self, type_name: &ResourceType) -> ProviderResult<()> {
         let Some(role) = &self.closed_role else { return Ok(()) };
         let message = format!(
             "Cloud Control cannot make this change, and the stack's role {role} does not trust the role of `cdkd-provision`"
@@ -99,8 +99,8 @@ impl ServiceApis {
         &self,
         account: &Account,
         region: &Region,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
         let found =
             self.follow(&reading(account, region, type_name, identifier, &Value::Null), next_to_find).await?;
@@ -112,12 +112,16 @@ impl ServiceApis {
         &self,
         account: &Account,
         region: &Region,
-        type_name: &str,
+        type_name: &ResourceType,
         desired: &Value,
-    ) -> ProviderResult<Option<String>> {
+    ) -> ProviderResult<Option<PhysicalId>> {
         let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
-        let found =
-            self.follow(&reading(account, &region, type_name, "", desired), next_of_existence_check).await?;
+        let found = self
+            .follow(
+                &reading(account, &region, type_name, PhysicalId::unknown(), desired),
+                next_of_existence_check,
+            )
+            .await?;
         Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
     }
 

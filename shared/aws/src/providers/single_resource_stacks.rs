@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use ::cdkd_http as http;
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::digest::Digest;
-use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::name::{RecordKey, Region, ResourceType};
 use cdkd_core::plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::protocol::stack_status::outcome;
 use cdkd_core::provider::single_resource_stack::{self, import_of, template_of_import};
@@ -90,7 +91,7 @@ impl CloudFormation {
     pub async fn registered_type(
         &self,
         region: &Region,
-        type_name: &str,
+        type_name: &ResourceType,
     ) -> ProviderResult<Option<TypeSchema>> {
         let input = json!({ "Type": "RESOURCE", "TypeName": type_name });
         let request = Service::CloudFormation.idempotent("DescribeType").with(input);
@@ -118,7 +119,7 @@ impl SingleResourceStacks<'_> {
         state: &ResourceState,
         desired: &Value,
     ) -> ProviderResult<()> {
-        let type_name = intent.type_name.as_str();
+        let type_name = &intent.type_name;
         if schema::is_listed(type_name) || schema::is_custom(type_name) {
             return Ok(());
         }
@@ -147,7 +148,7 @@ impl SingleResourceStacks<'_> {
 
     /// Returns the name of the stack in which a call creates or changes a resource.
     fn name_of(&self, intent: &Intent, desired: &Value) -> String {
-        let Intent { type_name, logical_id, client_token, .. } = intent;
+        let Intent { type_name, address: logical_id, client_token, .. } = intent;
         let known = single_resource_stack::known_name(type_name, desired);
         let known = known.or(intent.identifier.as_deref());
         known.map_or_else(
@@ -164,9 +165,9 @@ impl SingleResourceStacks<'_> {
         desired: &Value,
         state: &ResourceState,
     ) -> ProviderResult<String> {
-        let Intent { type_name, logical_id, .. } = intent;
+        let Intent { type_name, address: logical_id, .. } = intent;
         // Another try finds the same stack.
-        let mark: String = Digest::of(state.physical_id().as_bytes()).to_string().chars().take(8).collect();
+        let mark: String = Digest::of(state.id().as_bytes()).to_string().chars().take(8).collect();
         let name = &single_resource_stack::known_name(type_name, desired)
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
         let doing = format!("import a resource of type {type_name}");
@@ -294,7 +295,7 @@ impl SingleResourceStacks<'_> {
             _ => None,
         });
         let state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
-        single_resource_stack::template(&schema, &self.key.stack, &intent.logical_id, &state, desired)
+        single_resource_stack::template(&schema, &self.key.stack, &intent.address, &state, desired)
     }
 
     /// Begins an operation. `desired` are the properties that the resource shall have. `handle` is the handle of a wait
@@ -303,7 +304,7 @@ impl SingleResourceStacks<'_> {
         &self,
         intent: &Intent,
         desired: &Value,
-        handle: Option<&(String, ResourceState)>,
+        handle: Option<&(ResourceAddress, ResourceState)>,
     ) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let stack_of_handle = handle.and_then(|(_, state)| state.stack());
@@ -311,7 +312,7 @@ impl SingleResourceStacks<'_> {
         let name = stack_of_handle.unwrap_or(&own);
         let mut template = self.template(intent, desired);
         let operation = if let Some((logical_id, state)) = handle {
-            let schema = schema::lookup(state.resource_type()).unwrap_or_default();
+            let schema = schema::lookup(state.type_name()).unwrap_or_default();
             let of_handle = single_resource_stack::template(
                 &schema,
                 &self.key.stack,
@@ -382,7 +383,7 @@ impl SingleResourceStacks<'_> {
             Err(failure) if failure.message.contains("No updates are to be performed") => Ok(Progress {
                 request_token: token(name),
                 status: Status::Success,
-                identifier: Some(name.to_owned()),
+                identifier: Some(name.into()),
                 model: self.read(type_name, name).await?,
                 retry_after: None,
             }),
@@ -443,15 +444,19 @@ impl SingleResourceStacks<'_> {
         let name = id.split('/').nth(1).unwrap_or(id).to_owned();
         Ok(Progress {
             request_token: format!("{TOKEN}{}|{type_name}|{id}", operation.name()),
-            identifier: (is_there && status != Status::InProgress).then_some(name),
-            model: Some(self.attributes(type_name, &found).await?),
+            identifier: (is_there && status != Status::InProgress).then_some(name.into()),
+            model: Some(self.attributes(&type_name.into(), &found).await?),
             retry_after: Some(settings::now() + NEXT_POLL),
             status,
         })
     }
 
     /// Finds a delete that has begun. Returns `None` if the stack is not being deleted.
-    pub async fn find_delete(&self, type_name: &str, stack: &str) -> ProviderResult<Option<Progress>> {
+    pub async fn find_delete(
+        &self,
+        type_name: &ResourceType,
+        stack: &str,
+    ) -> ProviderResult<Option<Progress>> {
         let progress =
             self.follow(&format!("{TOKEN}{}|{type_name}|{stack}", Operation::Delete.name())).await?;
         let found = self.find(stack).await?;
@@ -459,7 +464,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the attributes of a resource, or `None` if its stack does not exist.
-    pub async fn read(&self, type_name: &str, stack: &str) -> ProviderResult<Option<Value>> {
+    pub async fn read(&self, type_name: &ResourceType, stack: &str) -> ProviderResult<Option<Value>> {
         let found = self.find(stack).await?;
         if !found["StackStatus"].is_string() {
             return Ok(None);
@@ -468,7 +473,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the attributes of the resource in a stack that [`Self::find`] has described.
-    async fn attributes(&self, type_name: &str, stack: &Value) -> ProviderResult<Value> {
+    async fn attributes(&self, type_name: &ResourceType, stack: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {

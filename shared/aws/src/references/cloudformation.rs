@@ -12,7 +12,7 @@ use aws_config::SdkConfig;
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{Export, Stack, StackStatus};
 use cdkd_core::Result;
-use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::name::{ExportName, RecordKey, Region};
 use cdkd_core::template::for_cloudformation::{LONGEST_BODY, in_ascii};
 use serde_json::Value;
 
@@ -21,7 +21,10 @@ use crate::settings::Settings;
 use crate::store::run::RunsBucket;
 use crate::{Aws, clients};
 
-/// The values of exports or outputs by name. A value that looks like a dynamic reference is ordinary text
+/// The values of the exports of a region.
+pub(crate) type Exports = BTreeMap<ExportName, String>;
+
+/// The values of outputs by name. A value that looks like a dynamic reference is ordinary text
 /// (requirement S15).
 pub(crate) type Published = BTreeMap<String, String>;
 
@@ -69,7 +72,7 @@ impl CloudFormation {
     /// Returns the exports of this account in a region, without those of the stacks with these names.
     ///
     /// Fails only if the request may succeed later. A refusal is a response.
-    pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Lookup<Published>> {
+    pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Lookup<Exports>> {
         list_exports(&self.aws.config, region, without).await
     }
 
@@ -89,7 +92,7 @@ impl CloudFormation {
     }
 }
 
-async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Lookup<Published>> {
+async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Lookup<Exports>> {
     let client = Client::new(&clients::retrying(config, region));
     // The paginator goes on while there is a token, because an empty page may not be the last one.
     match client.list_exports().into_paginator().items().send().try_collect().await {
@@ -99,7 +102,7 @@ async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> 
             };
             let named =
                 exports.into_iter().filter(is_wanted).filter_map(|export| export.name.zip(export.value));
-            Ok(Lookup::Known(named.collect()))
+            Ok(Lookup::Known(named.map(|(name, value)| (name.into(), value)).collect()))
         }
         Err(error) => {
             let doing = format!("list the exports that CloudFormation has in {region}");
@@ -163,8 +166,8 @@ mod tests {
         let responses = [(200, &*empty), (200, &*first), (400, throttled), (200, &*last)];
         let (config, script) = scripted(responses.map(Some));
         let exports = list_exports(&config, &"eu-west-1".parse().unwrap(), &[]).await.unwrap();
-        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let expected = Published::from([pair("A&B", "x"), pair("C", "{{resolve:ssm:/p}}")]);
+        let pair = |name: &str, value: &str| (name.into(), value.to_owned());
+        let expected = Exports::from([pair("A&B", "x"), pair("C", "{{resolve:ssm:/p}}")]);
         assert_eq!(exports, Lookup::Known(expected));
         let asked = script.asked.lock().unwrap();
         let tokens =

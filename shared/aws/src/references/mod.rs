@@ -16,7 +16,7 @@ use std::time::Duration;
 use cdkd_core::input::options::Options;
 use cdkd_core::input::pending::PendingOutputs;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::{RecordKey, Region, RoleArn};
+use cdkd_core::name::{ExportName, RecordKey, Region, RoleArn};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::references::dependents::{self, Dependents};
 use cdkd_core::references::export_state::{self, DroppedExports};
@@ -38,7 +38,7 @@ use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
 use tokio::sync::OnceCell;
 
-use crate::references::cloudformation::{Lookup, Published};
+use crate::references::cloudformation::{Exports, Lookup, Published};
 use crate::store::estate::{Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;
@@ -123,7 +123,7 @@ pub struct View<'a> {
     /// Whether the pending outputs count as not known yet.
     is_before_pending: bool,
     /// The exports of CloudFormation in the regions for which it was asked.
-    foreign: RefCell<BTreeMap<Region, Rc<Lookup<Published>>>>,
+    foreign: RefCell<BTreeMap<Region, Rc<Lookup<Exports>>>>,
 }
 
 impl<'a> View<'a> {
@@ -188,7 +188,7 @@ impl<'a> View<'a> {
                     imported.later_exports.insert(name.clone(), producer);
                 }
                 None => {
-                    recorded.insert(name.as_str(), places);
+                    recorded.insert(name, places);
                 }
             }
         }
@@ -270,7 +270,7 @@ impl<'a> View<'a> {
     async fn foreign_exports(
         &self,
         own: &RecordKey,
-        names: &IndexMap<&str, &Vec<cdkd_core::error::TemplateLocation>>,
+        names: &IndexMap<&ExportName, &Vec<cdkd_core::error::TemplateLocation>>,
         resolver: &Resolver,
         imported: &mut Imported,
     ) -> Result<()> {
@@ -304,7 +304,7 @@ impl<'a> View<'a> {
 
     /// Returns all exports that CloudFormation has in a region. If an earlier step of the run has kept them,
     /// they are not listed again.
-    async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Lookup<Published>>> {
+    async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Lookup<Exports>>> {
         if let Some(known) = self.foreign.borrow().get(region) {
             return Ok(Rc::clone(known));
         }
@@ -392,7 +392,7 @@ impl<'a> View<'a> {
     async fn import_exports(
         &self,
         own: &RecordKey,
-        names: &IndexMap<&str, &Vec<cdkd_core::error::TemplateLocation>>,
+        names: &IndexMap<&ExportName, &Vec<cdkd_core::error::TemplateLocation>>,
         dropped: &DroppedExports,
         imported: &mut Imported,
     ) -> Result<()> {
@@ -424,7 +424,7 @@ impl<'a> View<'a> {
     async fn scan_exports(&self, own: &RecordKey, indexed: bool, resolver: &mut Resolver) -> Result<()> {
         let records = self.extracts_of(&own.region).await?;
         resolver.scan(records.iter())?;
-        let patches: Vec<(String, IndexEntry)> = resolver
+        let patches: Vec<(ExportName, IndexEntry)> = resolver
             .all_found()
             .filter(|(_, found)| found.patch)
             .map(|(name, found)| {
@@ -518,7 +518,7 @@ impl<'a> View<'a> {
     }
 
     /// Searches all records for consumers of a stack, or only of some of its exports (requirements E21, E35).
-    pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[String]>) -> Result<Scan> {
+    pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[ExportName]>) -> Result<Scan> {
         let records = self.scanned(producer).await?;
         scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
     }
@@ -579,7 +579,7 @@ impl<'a> View<'a> {
     pub async fn check_claims(
         &self,
         own: &RecordKey,
-        names: &[String],
+        names: &[ExportName],
         dropped: &DroppedExports,
     ) -> Result<()> {
         if names.is_empty() {

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::{Account, Region};
+use cdkd_core::name::{Account, PhysicalId, Region, ResourceType};
 use cdkd_core::run::stack::{BoundStack, StackInputs};
 use cdkd_core::secrets::attribute_store::text_to_encode;
 use cdkd_core::secrets::dynamic_reference;
@@ -245,7 +245,12 @@ impl SecretReader {
     /// Reads a secret that AWS has generated, from the resource that has it (requirement S16).
     async fn minted(&self, minted: &GeneratedSecret, region: &Region) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier, attribute } = minted;
-        let model = self.aws.cloud_control.of(region).read(type_name, identifier).await;
+        let model = self
+            .aws
+            .cloud_control
+            .of(region)
+            .read(ResourceType::borrowed(type_name), PhysicalId::borrowed(identifier))
+            .await;
         let mut model = model.map_err(|refused| refused.error)?.unwrap_or_default();
         let found = model
             .get(attribute)

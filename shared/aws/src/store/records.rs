@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::Result;
+use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region, StackName};
 use cdkd_core::protocol::journal;
 use cdkd_core::protocol::step::Seen;
 use cdkd_core::state::lock::Lock;
-use cdkd_core::state::tree::{key_of, merge, path_of};
+use cdkd_core::state::tree::merge;
 use cdkd_core::state::{Change, Record, conversion};
 use serde::Deserialize;
 
@@ -29,7 +30,7 @@ pub struct Loaded {
 
 /// The records of a stack and of its nested stacks by path, as they were read. The root has the empty path.
 #[derive(Clone, Debug, Default)]
-pub struct RecordTree(pub(crate) BTreeMap<String, Loaded>);
+pub struct RecordTree(pub(crate) BTreeMap<StackPath, Loaded>);
 
 impl RecordTree {
     /// Returns the record of the root with the resource states of all nested stacks, or `None` if the stack is not on
@@ -42,17 +43,17 @@ impl RecordTree {
     /// Returns the records that need a [`conversion`] with their keys. Each comes after those nested in it.
     pub fn to_convert(&self, root: &RecordKey) -> Vec<(RecordKey, &Loaded)> {
         let newer = self.0.iter().rev().filter(|(_, loaded)| conversion::is_needed(&loaded.record));
-        newer.map(|(path, loaded)| (key_of(root, path), loaded)).collect()
+        newer.map(|(path, loaded)| (path.record_key(root), loaded)).collect()
     }
 
     /// Returns all records with their paths.
-    pub fn all(&self) -> impl Iterator<Item = (&str, &Record)> {
-        self.0.iter().map(|(path, loaded)| (path.as_str(), &loaded.record))
+    pub fn all(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
+        self.0.iter().map(|(path, loaded)| (path, &loaded.record))
     }
 
     /// Returns the records of the nested stacks with their paths.
-    pub fn nested(&self) -> impl Iterator<Item = (&str, &Record)> {
-        self.all().filter(|(path, _)| !path.is_empty())
+    pub fn nested(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
+        self.all().filter(|(path, _)| !path.is_root())
     }
 }
 
@@ -172,10 +173,10 @@ impl Records<'_> {
     {
         Box::pin(async move {
             let mut documents = RecordTree::default();
-            let mut known: BTreeSet<String> = BTreeSet::from([String::new()]);
-            let mut next = vec![String::new()];
+            let mut known: BTreeSet<StackPath> = BTreeSet::from([StackPath::ROOT]);
+            let mut next = vec![StackPath::ROOT];
             while !next.is_empty() {
-                let keys = next.iter().map(|path| key_of(root, path)).collect();
+                let keys = next.iter().map(|path| path.record_key(root)).collect();
                 for (path, (_, loaded)) in next.into_iter().zip(self.load(keys).await) {
                     if let Some(loaded) = loaded? {
                         documents.0.insert(path, loaded);
@@ -196,14 +197,19 @@ impl Records<'_> {
     /// Returns the paths of records that still exist although the journal has removed their states, and their
     /// parents no longer name them. This happens if a run dies after it has written the parent and before it
     /// deletes the nested record.
-    async fn left_behind(self, root: &RecordKey, changes: &[Change], record: &Record) -> Result<Vec<String>> {
+    async fn left_behind(
+        self,
+        root: &RecordKey,
+        changes: &[Change],
+        record: &Record,
+    ) -> Result<Vec<StackPath>> {
         let removed = journal::removed_ids(record, changes);
         if removed.is_empty() {
             return Ok(Vec::new());
         }
         let nested = self.nested(root).await?;
-        let paths = nested.iter().filter_map(|key| path_of(root, key));
-        Ok(paths.filter(|path| removed.contains(path)).map(str::to_owned).collect())
+        let paths = nested.iter().filter_map(|key| StackPath::below(root, key));
+        Ok(paths.filter(|path| removed.contains(&path.address())).collect())
     }
 
     /// Lists the records of all stacks nested in a stack, at any depth, whether or not a resource state leads to them.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::revision::history::{self, EntryKey, History};
 use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
 use cdkd_core::run::documents::history::StoredEntry;
@@ -41,7 +42,10 @@ impl StateBucket {
 
 impl<'a> Revisions<'a> {
     /// Says where the revision of these stored records is.
-    pub fn source<'r>(self, records: impl IntoIterator<Item = (&'r str, &'r Record)>) -> RevisionSource {
+    pub fn source<'r>(
+        self,
+        records: impl IntoIterator<Item = (&'r StackPath, &'r Record)>,
+    ) -> RevisionSource {
         RevisionSource::of(self.key, self.prefix, records)
     }
 
@@ -72,7 +76,7 @@ impl<'a> Revisions<'a> {
 
     /// Returns the construct paths of the resources by their ids. Reports are of use without them, so there are none if the
     /// revision cannot be read.
-    pub async fn construct_paths(self, source: &'a RevisionSource) -> BTreeMap<String, String> {
+    pub async fn construct_paths(self, source: &'a RevisionSource) -> BTreeMap<ResourceAddress, String> {
         self.read(source, Fetched::new()).await.map(|revision| revision.construct_paths()).unwrap_or_default()
     }
 

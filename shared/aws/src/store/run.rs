@@ -16,7 +16,6 @@ use cdkd_core::run::stack::{PlannedStack, StackInputs};
 use cdkd_core::run::steps::prepare::{ForeignExports, Prepared};
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{self, Document, Run, StackRef};
-use cdkd_core::state::tree::key_of;
 use cdkd_core::{Code, Error, Result};
 use futures::future::{self, Either};
 use serde::Serialize;
@@ -204,7 +203,7 @@ impl RunDocuments<'_> {
             return;
         };
         let reads =
-            templates.digests.keys().map(|path| self.keep(templates.key_of(self.run, &key_of(key, path))));
+            templates.digests.keys().map(|path| self.keep(templates.key_of(self.run, &path.record_key(key))));
         concurrently(IN_FLIGHT, reads).await;
     }
 
@@ -378,7 +377,7 @@ impl RunDocuments<'_> {
             let stack = config.deploy()?.stack(key)?.clone();
             let templates = &stack.templates;
             let reads = templates.digests.iter().map(|(path, digest)| async move {
-                let place = templates.key_of(self.run, &key_of(key, path));
+                let place = templates.key_of(self.run, &path.record_key(key));
                 let body = self.body(&place).await?;
                 run::check(&place, &body, Some(digest))?;
                 Ok::<_, Error>((path.clone(), body))

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
+use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::stack_records::{self, Write};
@@ -26,9 +27,9 @@ struct RecordTags {
 pub struct StackRecordStore {
     invocation: Invocation,
     records: stack_records::StackRecords,
-    places: BTreeMap<String, RecordTags>,
+    places: BTreeMap<StackPath, RecordTags>,
     /// The paths of the records that were deleted here.
-    gone: BTreeSet<String>,
+    gone: BTreeSet<StackPath>,
 }
 
 impl Deref for StackRecordStore {
@@ -120,20 +121,20 @@ impl StackRecordStore {
             let mut records: Vec<(RecordKey, Option<&Record>)> = self
                 .gone
                 .iter()
-                .filter(|path| !path.is_empty())
+                .filter(|path| !path.is_root())
                 .map(|path| (self.key_of(path), None))
                 .collect();
-            let root_is_there = self.stored("").is_some();
+            let root_is_there = self.stored(&StackPath::ROOT).is_some();
             for (path, own) in self.own() {
-                let there = !path.is_empty() || root_is_there;
+                let there = !path.is_root() || root_is_there;
                 records.push((self.key_of(path), there.then_some(own)));
             }
-            self.invocation.index.update(&self.key_of(""), &records).await
+            self.invocation.index.update(&self.key_of(&StackPath::ROOT), &records).await
         })
     }
 
     /// Replaces a record by one conditional write. A record is never deleted and written again (requirement L8).
-    async fn put(&mut self, path: &str, mut record: Record) -> Result<Record> {
+    async fn put(&mut self, path: &StackPath, mut record: Record) -> Result<Record> {
         // This does not raise the version of the record. Only a step that publishes outputs does so, because
         // a record below version 9 cannot say which of its outputs are exports.
         let key = self.key_of(path);
@@ -166,7 +167,7 @@ impl StackRecordStore {
     }
 
     /// Deletes the record of the stack at a path.
-    async fn remove(&mut self, path: &str) -> Result<()> {
+    async fn remove(&mut self, path: &StackPath) -> Result<()> {
         self.gone.insert(path.to_owned());
         let Some(place) = self.places.remove(path) else { return Ok(()) };
         let key = self.key_of(path);

@@ -5,6 +5,7 @@ use std::num::NonZero;
 
 use cdkd_client::{Client, Consumer, DeployedResource, Error, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::constructs::Construct;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
@@ -16,7 +17,6 @@ use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::queue::order;
 use cdkd_core::run::reports::constructs::Constructs;
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::{ancestors, parts};
 use cdkd_core::template::DeletionPolicy;
 use cdkd_core::text::{one_line, several};
 use clap::Args;
@@ -367,7 +367,7 @@ impl Destroy {
     fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
         let mut record = Record::new(key);
         for resource in resources.iter().filter(|resource| !resource.is_pending_delete) {
-            record.put_resource(&resource.logical_id, resource.state.clone());
+            record.put_resource(ResourceAddress::borrowed(&resource.logical_id), resource.state.clone());
         }
         let listed: Vec<_> = self.retain.iter().filter_map(|id| id.parse().ok()).collect();
         let Ok(plan) = plan::destroy(key, &record, &Retained { listed: &listed, all: self.retain_all })
@@ -376,7 +376,7 @@ impl Destroy {
         };
         let paths = resources
             .iter()
-            .filter_map(|resource| Some((resource.logical_id.clone(), resource.path.clone()?)))
+            .filter_map(|resource| Some((resource.address().clone(), resource.path.clone()?)))
             .collect();
         let shown = view(&plan, &Around { paths, ..Around::default() });
         if shown.rights.is_empty() {
@@ -387,20 +387,20 @@ impl Destroy {
 
     /// Returns a line for each resource that holds data, and for the first of the others.
     fn list(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
-        let is_retained = |id: &str| {
+        let is_retained = |address: ResourceAddress| {
             let has_policy = |resource: &DeployedResource| {
-                resource.logical_id == id
+                resource.logical_id == address
                     && resource.state.deletion_policy().is_some_and(DeletionPolicy::retains)
             };
-            self.retain.iter().any(|retained| retained == id || retained == parts(id).1)
+            self.retain.iter().any(|retained| *retained == address || *retained == address.logical_id())
                 || resources.iter().any(has_policy)
         };
         let line = |resource: &DeployedResource| {
-            let id = resource.logical_id.as_str();
             let type_name = resource.state.resource_type();
             let name = one_line(resource.name());
-            let stays =
-                self.retain_all || !resource.is_pending_delete && ancestors(id).chain([id]).any(is_retained);
+            let stays = self.retain_all
+                || !resource.is_pending_delete
+                    && resource.address().ancestors().chain([resource.address().clone()]).any(is_retained);
             if stays {
                 return format!("  = {name}  {type_name}  stays in AWS");
             }
@@ -518,7 +518,7 @@ fn constructs_of(resources: &[DeployedResource]) -> Constructs {
     let mut constructs = Constructs::default();
     for (resource, path) in resources.iter().filter_map(|resource| Some((resource, resource.path.clone()?))) {
         let of_stack = constructs.stacks.entry(order::id(&resource.stack)).or_default();
-        of_stack.insert(resource.logical_id.clone(), Construct { path, source: None });
+        of_stack.insert(resource.address().clone(), Construct { path, source: None });
     }
     constructs
 }

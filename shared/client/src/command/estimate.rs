@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::plan::typical_seconds;
 use cdkd_core::run::reports::progress::Progress;
 use cdkd_core::run::reports::result::ResultView;
@@ -34,7 +35,7 @@ impl Estimates {
     pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
         let type_name = type_name.unwrap_or_default();
         let known = self.0.get(&(type_name.to_owned(), operation.map_or("make", kind)));
-        known.copied().unwrap_or_else(|| Duration::from_secs(typical_seconds(type_name)))
+        known.copied().unwrap_or_else(|| Duration::from_secs(typical_seconds(&type_name.into())))
     }
 
     /// Returns the time until the steps of a stack have ended: the longest chain of those that wait for each other.
@@ -42,23 +43,23 @@ impl Estimates {
         let mut ends: BTreeMap<&str, Duration> = BTreeMap::new();
         for step in &progress.running {
             let takes = self.step(step.type_name.as_deref(), step.operation);
-            ends.insert(&step.logical_id, (step.started + takes).since(now));
+            ends.insert(&step.address, (step.started + takes).since(now));
         }
         // Every pass finds the end of at least one more step, unless they wait for something that is not listed.
         let mut waiting: Vec<_> = progress.waiting.iter().collect();
         while !waiting.is_empty() {
             let before = waiting.len();
             waiting.retain(|&step| {
-                let is_open = |need: &String| {
+                let is_open = |need: &ResourceAddress| {
                     !ends.contains_key(need.as_str())
-                        && progress.waiting.iter().any(|other| other.logical_id == *need)
+                        && progress.waiting.iter().any(|other| other.address == *need)
                 };
                 if step.waits_for.iter().any(is_open) {
                     return true;
                 }
                 let begins = step.waits_for.iter().filter_map(|need| ends.get(need.as_str())).max();
                 let end = begins.copied().unwrap_or_default() + self.step(step.type_name.as_deref(), None);
-                ends.insert(&step.logical_id, end);
+                ends.insert(&step.address, end);
                 false
             });
             if waiting.len() == before {

@@ -350,7 +350,7 @@ async fn progress(client: &Client, folder: &str, view: &mut RunView) -> Result<V
     for (stack, progress) in &found {
         let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
         let mut deleted = deleted_ids(&progress.ended, &progress.failed);
-        deleted.extend(running.map(|step| step.logical_id.as_str()));
+        deleted.extend(running.map(|step| step.address.as_str()));
         view.name_deleted(client, folder, stack, &deleted).await;
     }
     Ok(found)
@@ -439,11 +439,11 @@ impl RunView {
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let is_hidden = !terminal.is_interactive();
         for step in progress.running.iter().filter(|step| is_hidden && now.since(step.started) > LONG) {
-            if self.announced.insert((stack.to_owned(), step.logical_id.clone(), step.started)) {
+            if self.announced.insert((stack.to_owned(), step.address.to_string(), step.started)) {
                 let of_type = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
                 let takes = span(self.estimates.step(step.type_name.as_deref(), step.operation));
                 let name = name_of(stack);
-                let resource = self.constructs.name(stack, &step.logical_id);
+                let resource = self.constructs.name(stack, &step.address);
                 lines.push(format!("{name}  working on {resource}{of_type}, which takes about {takes}"));
             }
         }
@@ -513,7 +513,7 @@ impl RunView {
                     span(took)
                 };
                 let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
-                let name = self.constructs.name(stack, &step.logical_id);
+                let name = self.constructs.name(stack, &step.address);
                 let resource = format!("{name}  {}", type_name.unwrap_or_default());
                 vec![String::new(), doing.to_owned(), time, resource]
             })

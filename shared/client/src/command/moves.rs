@@ -100,7 +100,10 @@ fn in_app(environment: &Environment, place: &str, app: &Selection) -> Option<(Re
         let logical_id = if is_path(place) {
             stack.constructs.iter().find(|(_, construct)| construct.path == shortened(place))?.0
         } else {
-            place.strip_prefix(stack.name.as_str())?.strip_prefix('.').filter(|id| stack.has_resource(id))?
+            place
+                .strip_prefix(stack.name.as_str())?
+                .strip_prefix('.')
+                .filter(|id| stack.has_resource(&(*id).into()))?
         };
         Some((stack.key(), logical_id.to_owned()))
     })

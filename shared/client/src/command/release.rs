@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use cdkd_client::DeployedResource;
 use cdkd_client::{Client, Consumer, Error, InCloudFormation, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::address::StackPath;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::plan::{Deployed, HandBack};
 use cdkd_core::schema::{is_custom, is_expanded};
-use cdkd_core::state::tree::parts;
 use cdkd_core::text::several;
 use clap::Args;
 use serde_json::json;
@@ -163,8 +163,9 @@ impl Release {
             resource.path.as_ref().is_some_and(|path| self.resources.contains(path))
         };
         for named in deployed.iter().filter(is_named) {
-            let has_same_id =
-                |resource: &&DeployedResource| parts(&resource.logical_id).1 == parts(&named.logical_id).1;
+            let has_same_id = |resource: &&DeployedResource| {
+                resource.address().logical_id() == named.address().logical_id()
+            };
             if let Some(other) = deployed.iter().filter(has_same_id).find(|resource| !is_named(resource)) {
                 let message = format!(
                     "`{}` cannot be released alone, because `{}` has the same logical id",
@@ -178,7 +179,7 @@ impl Release {
         // A physical id may have slashes too.
         let id_of = |name: &String| {
             let found = deployed.iter().find(|resource| resource.path.as_ref() == Some(name));
-            found.map_or(name.as_str(), |resource| parts(&resource.logical_id).1).to_owned()
+            found.map_or(name.clone(), |resource| resource.address().logical_id().into())
         };
         let input = StartDeploy {
             redeploy: true,
@@ -236,7 +237,7 @@ async fn consumers(
             // A stack without a record is one of CloudFormation, and goes on importing as before.
             let record = client.record(&RecordKey::parse(&stack, &region)?).await;
             // Nested stacks are released with their parents.
-            let stack = stack.split('~').next().unwrap_or_default();
+            let (stack, _) = StackPath::split_stack_name(&stack);
             let is_it = |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
             let is_of_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
             if is_of_cdkd && !all.iter().any(is_it) {

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use cdkd_client::{Assembly, Client, Error, Machine, Result};
 use cdkd_core::Code;
+use cdkd_core::address::StackPath;
 use cdkd_core::assembly;
 use cdkd_core::assembly::accounts::{AccountPlan, AccountRun, Accounts};
 use cdkd_core::assembly::input::{ALL_STACKS, StackValues};
@@ -423,11 +424,11 @@ impl Request {
         };
 
         for stack in app.select(request)?.stacks {
-            let nested = stack.nested.iter().map(|(path, nested)| (path.as_str(), &nested.template));
-            for (path, template) in nested.chain([("", &stack.template)]) {
+            let nested = stack.nested.iter().map(|(path, nested)| (path, &nested.template));
+            for (path, template) in nested.chain([(StackPath::root(), &stack.template)]) {
                 let template: Value = serde_json::from_slice(template).unwrap_or_default();
                 for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
-                    types.insert(tree::id(path, logical_id), show::plain(&resource["Type"]));
+                    types.insert(path.join(logical_id).into(), show::plain(&resource["Type"]));
                 }
             }
         }

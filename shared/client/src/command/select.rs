@@ -10,7 +10,6 @@ use cdkd_core::assembly::manifest::Environment;
 use cdkd_core::assembly::select::{find_stacks, stack_not_found};
 use cdkd_core::assembly::tree::{Assembly, AssemblyStack};
 use cdkd_core::name::{RecordKey, StackName};
-use cdkd_core::state::tree::parts;
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
@@ -387,7 +386,7 @@ pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&st
 pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
     let logical_id =
         |name: &String| match resources.iter().find(|resource| resource.path.as_ref() == Some(name)) {
-            Some(resource) => Ok(parts(&resource.logical_id).1.to_owned()),
+            Some(resource) => Ok(resource.address().logical_id().into()),
             None if name.contains('/') => {
                 let error = Error::of(
                     Code::InvalidInput,

@@ -61,7 +61,7 @@ impl OfStack {
         let resources = client.resources(&key).await.unwrap_or_default();
         let paths = resources
             .into_iter()
-            .filter_map(|resource| Some((resource.logical_id, resource.path?)))
+            .filter_map(|resource| Some((resource.address().clone(), resource.path?)))
             .collect();
         let in_words =
             |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use aws_sdk_cloudformation::types::{
     ChangeAction, EvaluationType, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
 };
+use cdkd_core::address::StackPath;
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::json;
 use cdkd_core::name::RecordKey;
@@ -12,7 +13,7 @@ use cdkd_core::plan::{Deployed, check_releasable};
 use cdkd_core::references::proxy::is_proxy;
 use cdkd_core::revision::Revision;
 use cdkd_core::state::Record;
-use cdkd_core::state::tree::{NESTED, id};
+use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::for_cloudformation::pins::{pinned, unpinned};
 use cdkd_core::template::for_cloudformation::{
     StackProtection, is_being_adopted, is_no_change, original, probes,
@@ -63,8 +64,8 @@ impl<'c> ReleasedStack<'c> {
     }
 
     /// Returns the stack and its nested stacks with their paths, parents first.
-    async fn tree(&self) -> Result<Vec<(String, ReleasedStack<'c>)>> {
-        let mut tree = vec![(String::new(), self.client.released(&self.region, &self.name))];
+    async fn tree(&self) -> Result<Vec<(StackPath, ReleasedStack<'c>)>> {
+        let mut tree = vec![(StackPath::ROOT, self.client.released(&self.region, &self.name))];
         let mut visited = 0;
         while let Some((path, parent)) = tree.get(visited) {
             let listed =
@@ -79,7 +80,7 @@ impl<'c> ReleasedStack<'c> {
                 .filter_map(|resource| {
                     let name = resource.physical_resource_id()?.split('/').nth(1)?;
                     Some((
-                        id(path, resource.logical_resource_id()?),
+                        path.child(resource.logical_resource_id()?),
                         self.client.released(&self.region, name),
                     ))
                 });
@@ -94,9 +95,9 @@ impl<'c> ReleasedStack<'c> {
     pub(super) async fn check_undoing(
         &self,
         root: &RecordKey,
-        records: &BTreeMap<String, Record>,
+        records: &BTreeMap<StackPath, Record>,
     ) -> Result<()> {
-        if !records.get("").is_some_and(Record::was_deployed) {
+        if !records.get(StackPath::root()).is_some_and(Record::was_deployed) {
             return Ok(());
         }
         let refusal = || {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::address::ResourceAddress;
 use crate::template::account_readers::READ_BY_OTHERS;
 
 /// The length of the hash at the end of a logical id.
@@ -19,7 +20,7 @@ pub fn is_automatic(name: &str) -> bool {
 
 /// Says what such an output or export holds, for example "the ARN of Data/Orders". `paths` has the construct paths of its
 /// stack by logical id, as far as they are known.
-pub fn in_words(name: &str, paths: &BTreeMap<String, String>) -> Option<String> {
+pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
     let expression = expression(name)?;
     let rest = without_hash(expression).unwrap_or(expression);
     let Some(target) =
@@ -68,7 +69,7 @@ mod tests {
 
     #[test]
     fn an_automatic_export_is_called_by_its_resource_and_attribute() {
-        let paths = BTreeMap::from([("OrdersA9B65338".to_owned(), "Data/Orders".to_owned())]);
+        let paths = BTreeMap::from([("OrdersA9B65338".into(), "Data/Orders".to_owned())]);
         let table = [
             ("Data:ExportsOutputFnGetAttOrdersA9B65338Arn0B2E8F1C", Some("the ARN of Data/Orders")),
             ("ExportsOutputRefOrdersA9B653381A2B3C4D", Some("the name or id of Data/Orders")),

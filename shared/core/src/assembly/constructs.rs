@@ -1,12 +1,12 @@
 //! Finds the constructs for which the resources of a stack stand.
 
+use crate::address::{ResourceAddress, StackPath};
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::metadata::Metadata;
-use crate::state::tree::id;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Construct {
@@ -44,9 +44,9 @@ pub(super) fn source_in(trace: &Value) -> Option<String> {
 
 /// Returns the constructs by the ids of their resources. `templates` are those of a stack by their paths.
 pub(super) fn of_stack<'t>(
-    templates: impl Iterator<Item = (&'t str, &'t [u8])>,
+    templates: impl Iterator<Item = (&'t StackPath, &'t [u8])>,
     metadata: &Metadata,
-) -> BTreeMap<String, Construct> {
+) -> BTreeMap<ResourceAddress, Construct> {
     let mut constructs = BTreeMap::new();
     for (nested, template) in templates {
         let template: Value = serde_json::from_slice(template).unwrap_or_default();
@@ -59,14 +59,18 @@ pub(super) fn of_stack<'t>(
                 .and_then(|paths| paths.first());
             let Some(path) = path_in(&resource["Metadata"]).or(listed.map(String::as_str)) else { continue };
             let source = [path, shortened(path)].iter().find_map(|path| metadata.sources.get(*path)).cloned();
-            constructs.insert(id(nested, logical_id), Construct { path: shortened(path).to_owned(), source });
+            constructs
+                .insert(nested.join(logical_id), Construct { path: shortened(path).to_owned(), source });
         }
     }
     constructs
 }
 
 /// Returns the ids of the resources in constructs that the metadata excludes from moves.
-pub(super) fn do_not_refactor(constructs: &BTreeMap<String, Construct>, metadata: &Metadata) -> Vec<String> {
+pub(super) fn do_not_refactor(
+    constructs: &BTreeMap<ResourceAddress, Construct>,
+    metadata: &Metadata,
+) -> Vec<ResourceAddress> {
     let is_marked = |Construct { path, .. }: &Construct| {
         let is_below = |marked: &str| path.strip_prefix(marked).is_some_and(|rest| rest.starts_with('/'));
         metadata.do_not_refactor.iter().any(|marked| shortened(marked) == path || is_below(marked))
@@ -97,7 +101,7 @@ mod tests {
         let store = json!({"Metadata": {"aws:cdk:path": "Dev/Api/Store/Resource"}});
         let template = json!({"Resources": {"Store": store, "Jobs": {}, "Twice": {}}}).to_string();
         assert_eq!(
-            json!(of_stack([("Inner", template.as_bytes())].into_iter(), &metadata)),
+            json!(of_stack([(&"Inner".into(), template.as_bytes())].into_iter(), &metadata)),
             json!({"Inner~Jobs": {"path": "Dev/Api/Jobs"}, "Inner~Store": {"path": "Dev/Api/Store", "source": "/app (2)/api.ts:21:5"}})
         );
     }

@@ -8,10 +8,10 @@ use serde_json::{Map, Value, json};
 
 use super::manifest::MAX_SCHEMA;
 use super::stack_policy;
+use crate::address::{ResourceAddress, StackPath, nested_name};
 use crate::input::triggers::RollbackTriggers;
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, ExportName, PhysicalId, RecordKey};
 use crate::resource_types::facts;
-use crate::state::tree::id;
 use crate::template::cloudformation_only::{BY_CLOUDFORMATION, WAIT_CONDITION};
 use crate::template::drawn_names::{self, DrawnName, ForeignRead};
 use crate::template::for_cloudformation::pins::unpinned;
@@ -49,7 +49,7 @@ pub struct StackDescription {
     /// The alarms that make CloudFormation roll an update back.
     pub rollback_triggers: Option<RollbackTriggers>,
     /// The physical ids by the logical ids.
-    pub resources: IndexMap<String, String>,
+    pub resources: IndexMap<String, PhysicalId>,
     /// The nested stacks by their logical ids.
     pub nested: IndexMap<String, Self>,
 }
@@ -63,7 +63,7 @@ impl StackDescription {
             keeps_id: uses_stack_id(&self.template),
             ..AdoptedStack::default()
         };
-        self.list("", &mut adopted);
+        self.list(&StackPath::ROOT, &mut adopted);
         adopted
     }
 
@@ -91,9 +91,9 @@ impl StackDescription {
     }
 
     /// Returns the names that the stack and its nested stacks export.
-    pub fn all_exports(&self) -> Vec<String> {
+    pub fn all_exports(&self) -> Vec<ExportName> {
         let nested = self.nested.values().flat_map(Self::all_exports);
-        self.exports.keys().cloned().chain(nested).collect()
+        self.exports.keys().map(|name| name.as_str().into()).chain(nested).collect()
     }
 
     /// Notes in the templates that CloudFormation has deployed them, if that makes a difference.
@@ -111,27 +111,27 @@ impl StackDescription {
     }
 
     /// Returns the nested stack at a path. That of the stack itself is empty.
-    pub fn at(&mut self, path: &str) -> Option<&mut Self> {
-        path.split('~').filter(|id| !id.is_empty()).try_fold(self, |stack, id| stack.nested.get_mut(id))
+    pub fn at(&mut self, path: &StackPath) -> Option<&mut Self> {
+        path.segments().try_fold(self, |stack, logical_id| stack.nested.get_mut(logical_id.as_str()))
     }
 
-    fn list(&self, path: &str, adopted: &mut AdoptedStack) {
+    fn list(&self, path: &StackPath, adopted: &mut AdoptedStack) {
         let own = self.resources.iter();
-        adopted.resources.extend(own.map(|(logical_id, physical)| (id(path, logical_id), physical.clone())));
+        adopted.resources.extend(own.map(|(logical_id, physical)| (path.join(logical_id), physical.clone())));
         let protected = stack_policy::protected(&self.policy, &self.template);
-        adopted.protected.extend(protected.iter().map(|logical_id| id(path, logical_id)));
-        adopted.handles.extend(handles_in_use(&self.template).map(|logical_id| id(path, logical_id)));
+        adopted.protected.extend(protected.iter().map(|logical_id| path.join(logical_id)));
+        adopted.handles.extend(handles_in_use(&self.template).map(|logical_id| path.join(logical_id)));
         adopted.fetched.extend(self.fetched.clone());
         adopted.texts.extend(texts::outside_ascii(&self.template));
         for (logical_id, nested) in &self.nested {
-            nested.list(&id(path, logical_id), adopted);
+            nested.list(&path.child(logical_id), adopted);
         }
     }
 
     /// Adds the stack and its nested stacks under their full names.
     fn add_to<'s>(&'s self, name: String, all: &mut BTreeMap<String, &'s Self>) {
         for (logical_id, nested) in &self.nested {
-            nested.add_to(id(&name, logical_id), all);
+            nested.add_to(nested_name(&name, logical_id), all);
         }
         all.insert(name, self);
     }
@@ -187,9 +187,9 @@ pub fn note_name_sources(
     }
 
     for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &exists) {
-        let (root, path) = source.stack.split_once('~').unwrap_or((&source.stack, ""));
+        let (root, path) = StackPath::split_stack_name(&source.stack);
         if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
-            stack.name_sources.insert(id(path, &source.logical_id));
+            stack.name_sources.insert(path.join(&source.logical_id));
         }
     }
 }
@@ -232,7 +232,7 @@ pub struct AdoptedStack {
     /// The ARN of the stack. It stays what `AWS::StackId` returns.
     pub stack_id: String,
     /// The physical ids by the ids of the resources. `Ref` returns them.
-    pub resources: IndexMap<String, String>,
+    pub resources: IndexMap<ResourceAddress, PhysicalId>,
     /// The outputs that stay in CloudFormation, because others use them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_outputs: Vec<String>,
@@ -243,16 +243,16 @@ pub struct AdoptedStack {
     pub rollback_triggers: Option<RollbackTriggers>,
     /// The ids of the resources that a stack policy keeps from being replaced or deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub protected: BTreeSet<String>,
+    pub protected: BTreeSet<ResourceAddress>,
     /// Whether the stack of CloudFormation stays as a proxy stack, because resources were built on its `AWS::StackId`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_id: bool,
     /// The ids of the handles of wait conditions. They remain too, because CloudFormation cannot give a condition another handle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub handles: BTreeSet<String>,
+    pub handles: BTreeSet<ResourceAddress>,
     /// The ids of the custom resources whose values [name other resources](drawn_names). They remain until they change.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub name_sources: BTreeSet<String>,
+    pub name_sources: BTreeSet<ResourceAddress>,
     /// See [`StackDescription::fetched`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fetched: BTreeMap<String, String>,
@@ -263,8 +263,8 @@ pub struct AdoptedStack {
 
 impl AdoptedStack {
     /// Returns the ARN of the stack at a path.
-    pub fn stack_id_at(&self, path: &str) -> &str {
-        self.resources.get(path).unwrap_or(&self.stack_id)
+    pub fn stack_id_at(&self, path: &StackPath) -> &str {
+        self.resources.get(&path.address()).map_or(&self.stack_id, |stack_id| stack_id)
     }
 
     /// Returns what CloudFormation has read from Parameter Store. The record has to say that, whatever is there by now.
@@ -280,7 +280,7 @@ mod tests {
     use crate::references::testing::key;
 
     fn stack(template: Value, resources: &[(&str, &str)]) -> StackDescription {
-        let resources = resources.iter().map(|(id, physical)| ((*id).to_owned(), (*physical).to_owned()));
+        let resources = resources.iter().map(|(id, physical)| ((*id).to_owned(), (*physical).into()));
         StackDescription {
             role: None,
             stack_id: "arn:stack".into(),
@@ -312,10 +312,7 @@ mod tests {
         parent.nested.insert("Child".into(), child);
         assert_eq!(parent.all_exports(), ["x", "x"]);
         let ids = parent.adopted();
-        assert_eq!(
-            (ids.stack_id.as_str(), &ids.resources["Child~Q"]),
-            ("arn:stack", &"https://q".to_owned())
-        );
+        assert_eq!((ids.stack_id.as_str(), &ids.resources["Child~Q"]), ("arn:stack", &"https://q".into()));
 
         let files = assembly(&"123456789012".parse().unwrap(), &BTreeMap::from([(key("P"), parent)]));
         let read = |name: &str| serde_json::from_slice::<Value>(&files[name]).unwrap();

@@ -3,9 +3,10 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::LogicalId;
-use crate::state::tree::{NESTED, id};
+use crate::state::tree::NESTED;
 use crate::template::sub::{SubPart, parts};
 use crate::template::{Resources, Template};
 use crate::value::Node;
@@ -19,7 +20,7 @@ pub struct Forgotten<'f> {
     pub ids: &'f [LogicalId],
     pub known: &'f dyn Resources,
     /// The path of the stack with the template. That of a stack that is not nested is empty.
-    pub path: &'f str,
+    pub path: &'f StackPath,
 }
 
 /// Returns the logical ids that a template lists.
@@ -142,7 +143,7 @@ impl Forgotten<'_> {
         if !self.has(logical_id) {
             return Ok(None);
         }
-        let place = id(self.path, logical_id);
+        let place = self.path.join(logical_id);
         let node: Node = match attribute {
             Some(attribute) => self.known.attribute(&place, attribute)?,
             None => self.known.reference(&place),
@@ -175,14 +176,14 @@ mod tests {
             ("Arn".to_owned(), json!("arn:q")),
             ("Key".to_owned(), json!(MASK)),
         ]));
-        record.put_resource("Child~Q", state);
+        record.put_resource(&"Child~Q".into(), state);
         record
     }
 
     fn without_queue(template: &mut Value) -> Result<Vec<String>> {
         let record = record();
         let ids = ["Q".parse().unwrap()];
-        Forgotten { ids: &ids, known: &Recorded(&record), path: "Child" }.remove_from(template)
+        Forgotten { ids: &ids, known: &Recorded(&record), path: &"Child".into() }.remove_from(template)
     }
 
     #[test]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::selection::Selection;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::execution::{
     Adoption, DeployRequest, StartDeploy, StartDestroy, StartDrift, StartScrub, read,
@@ -20,7 +21,7 @@ use crate::input::options::{LONGEST_WAIT, Options};
 use crate::input::triggers::RollbackTriggers;
 use crate::input::{Form, forms, selection};
 use crate::json::scalar;
-use crate::name::{LogicalId, Region, StackName};
+use crate::name::{LogicalId, PhysicalId, Region, StackName};
 use crate::text::one_line;
 
 /// The input of `cdkd-deploy`, once it is checked. A field that needs no parsing is declared only in [`StartDeploy`], and is read through
@@ -344,9 +345,14 @@ impl StackValues {
         Ok(Self(all))
     }
 
+    /// Returns the resources that the run imports into a stack, if these are the values of the field `adopt`.
+    pub fn resources_for(&self, names: [&str; 3]) -> IndexMap<ResourceAddress, PhysicalId> {
+        self.for_stack(names).into_iter().map(|(address, id)| (address.into(), id.into())).collect()
+    }
+
     /// Returns the values that the run gives to a stack. The input may call the stack by its name,
     /// display name or artifact id.
-    pub fn of(&self, names: [&str; 3]) -> IndexMap<String, String> {
+    pub fn for_stack(&self, names: [&str; 3]) -> IndexMap<String, String> {
         let own = self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
         let given = self.0.get(ALL_STACKS).into_iter().chain(own).flatten();
         given.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -673,7 +679,7 @@ mod tests {
         let check = |values: &StackValues| values.check(&selection, Code::UnknownParameter, "parameters");
         for key in ["Web", "Prod/Web", "ProdWeb"] {
             let parameters = parse(json!({key: {"P": "hunter2"}}));
-            assert_eq!(parameters.of(selection.stacks[0].names())["P"], "hunter2");
+            assert_eq!(parameters.for_stack(selection.stacks[0].names())["P"], "hunter2");
             assert_eq!(check(&parameters), Ok(()));
             assert!(!format!("{parameters:?}").contains("hunter2"));
         }

@@ -12,10 +12,11 @@ use super::manifest::TemplateFacts;
 use super::selection::pseudo;
 use super::template_url::TemplateUrl;
 use super::{NestedTemplate, SelectedStack};
+use crate::address::{StackPath, flatten};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{scalar, to_utf8};
 use crate::resource_types;
-use crate::state::tree::{NESTED, id, key_of, parts};
+use crate::state::tree::NESTED;
 use crate::template::macros::{self, Expansion};
 use crate::template::parent::Parent;
 use crate::template::{
@@ -26,12 +27,12 @@ use crate::template::{
 /// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
 #[derive(Default)]
 pub struct MissingTemplates {
-    pub expansions: Vec<(String, Expansion)>,
-    pub downloads: Vec<(String, TemplateUrl)>,
+    pub expansions: Vec<(StackPath, Expansion)>,
+    pub downloads: Vec<(StackPath, TemplateUrl)>,
     /// The files in S3 that templates include, by their URIs.
     pub files_to_include: BTreeMap<String, TemplateUrl>,
     /// The templates that have got all files which they include.
-    pub completed: Vec<(String, Vec<u8>)>,
+    pub completed: Vec<(StackPath, Vec<u8>)>,
     /// What the addresses of further templates need from other stacks.
     pub reads: Reads,
 }
@@ -61,9 +62,9 @@ impl MissingTemplates {
 
 impl SelectedStack {
     /// Returns the templates by their paths, parents first.
-    fn templates(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        let nested = self.nested.iter().map(|(path, nested)| (path.as_str(), nested.template.as_slice()));
-        std::iter::once(("", self.template.as_slice())).chain(nested)
+    fn templates(&self) -> impl Iterator<Item = (&StackPath, &[u8])> {
+        let nested = self.nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
+        std::iter::once((StackPath::root(), self.template.as_slice())).chain(nested)
     }
 
     /// Whether CloudFormation has to run macros for one of the templates.
@@ -79,12 +80,12 @@ impl SelectedStack {
     /// Whether a template has a nested stack whose own template the assembly lacks.
     pub fn lacks_nested_templates(&self) -> bool {
         let has_nested =
-            |(_, template): &(&str, &[u8])| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
+            |(_, template): &(&StackPath, &[u8])| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
         self.templates().filter(has_nested).any(|(path, template)| {
             let document: Value = serde_json::from_slice(template).unwrap_or_default();
             let mut resources = document["Resources"].as_object().into_iter().flatten();
             resources.any(|(logical_id, resource)| {
-                resource["Type"] == NESTED && !self.nested.contains_key(&id(path, logical_id))
+                resource["Type"] == NESTED && !self.nested.contains_key(&path.child(logical_id))
             })
         })
     }
@@ -137,16 +138,16 @@ impl SelectedStack {
     ///
     /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for another macro.
     pub fn missing_templates(&self, known: KnownValues<'_>, allowed: &[String]) -> Result<MissingTemplates> {
-        let mut parents = BTreeMap::<&str, Parent<'_>>::new();
+        let mut parents = BTreeMap::<&StackPath, Parent<'_>>::new();
         let mut next = MissingTemplates::default();
         for (path, template) in self.templates() {
-            let key = key_of(&self.key(), path);
-            let (parent, logical_id) = parts(path);
-            let bound = match parents.get(parent) {
-                _ if path.is_empty() => known.parameters.clone(),
+            let key = path.record_key(&self.key());
+            let (parent, logical_id) = path.address().parts();
+            let bound = match parents.get(&parent) {
+                _ if path.is_root() => known.parameters.clone(),
                 None => continue,
                 Some(parent) => {
-                    let bound = parent.passed(logical_id).and_then(|passed| {
+                    let bound = parent.passed(&logical_id).and_then(|passed| {
                         let sources = ParameterSources { passed, ..ParameterSources::default() };
                         macros::parameters(template, key.stack.as_str(), &sources, known.lookups)
                     });
@@ -185,13 +186,13 @@ impl SelectedStack {
     /// Adds the missing templates of the stacks that are nested directly in the one at `path`.
     fn find_downloads(
         &self,
-        path: &str,
+        path: &StackPath,
         parent: &Parent<'_>,
         known: KnownValues<'_>,
         next: &mut MissingTemplates,
     ) -> Result<()> {
         for logical_id in parent.nested_stacks() {
-            let nested = id(path, &logical_id);
+            let nested = path.child(&logical_id);
             if self.nested.contains_key(&nested) {
                 continue;
             }
@@ -199,7 +200,8 @@ impl SelectedStack {
             if !known.reads.includes(&reads) {
                 next.reads.extend(reads);
             } else if let Ok(Some(url)) = parent.url(&logical_id, known.imports) {
-                let place = TemplateLocation::stack(key_of(&self.key(), path).stack.as_str()).at(&logical_id);
+                let place =
+                    TemplateLocation::stack(path.record_key(&self.key()).stack.as_str()).at(&logical_id);
                 let url = TemplateUrl::parse(&url).map_err(|error| error.place(&place))?;
                 next.downloads.push((nested, url));
             }
@@ -207,29 +209,29 @@ impl SelectedStack {
         Ok(())
     }
 
-    fn pseudo_at(&self, path: &str) -> PseudoParameters {
-        let mut pseudo = pseudo(&key_of(&self.key(), path), &self.account, &self.notification_arns);
-        pseudo.stack_name = pseudo.stack_name.replace('~', "-");
+    fn pseudo_at(&self, path: &StackPath) -> PseudoParameters {
+        let mut pseudo = pseudo(&path.record_key(&self.key()), &self.account, &self.notification_arns);
+        pseudo.stack_name = flatten(&pseudo.stack_name);
         pseudo
     }
 
     /// Takes the template of the nested stack at a path, as S3 has returned it.
     ///
     /// Fails with `InvalidTemplate` if it is neither JSON nor YAML, and with `AssemblyTooLarge`.
-    pub fn set_downloaded(&mut self, path: &str, url: &TemplateUrl, template: Vec<u8>) -> Result<()> {
+    pub fn set_downloaded(&mut self, path: &StackPath, url: &TemplateUrl, template: Vec<u8>) -> Result<()> {
         if self.nested.len() >= MAX_NESTED_STACKS {
             let message = format!("stack `{}` has more than {MAX_NESTED_STACKS} nested stacks", self.name);
             return Err(Error::new(Code::AssemblyTooLarge, message)
                 .hint("check whether a template nests itself, directly or through other templates"));
         }
-        let place = TemplateLocation::stack(key_of(&self.key(), path).stack.as_str());
+        let place = TemplateLocation::stack(path.record_key(&self.key()).stack.as_str());
         let template = yaml::to_json(to_utf8(template)).map_err(|error| error.place(&place))?;
         self.nested.insert(path.to_owned(), NestedTemplate { file: url.to_string(), template });
         Ok(())
     }
 
     /// Takes the expanded template of the stack at a path. Fails as [`TemplateFacts::read`].
-    pub fn set_expanded(&mut self, path: &str, template: Vec<u8>) -> Result<()> {
+    pub fn set_expanded(&mut self, path: &StackPath, template: Vec<u8>) -> Result<()> {
         if let Some(nested) = self.nested.get_mut(path) {
             nested.template = template;
         } else {

@@ -22,10 +22,10 @@ use super::select::{Request, StackSelector, StackToDeploy, unnamed_stage};
 use super::selection::{MAX_LISTED, SelectedStack, Selection, pseudo, sources};
 use super::tree::{Assembly, AssemblyStack};
 use super::{constructs, validation};
+use crate::address::StackPath;
 use crate::error::{Code, Error, Kind, Result, TemplateLocation};
 use crate::json::to_utf8;
 use crate::name::Account;
-use crate::state::tree::{id, key_of};
 use crate::template::{Links, ParameterSources, Template, links, yaml};
 use crate::text::several;
 
@@ -354,7 +354,7 @@ impl AssemblyReader {
     fn nested_templates(
         &self,
         stack: &AssemblyStack,
-    ) -> Result<(IndexMap<String, NestedTemplate>, BTreeSet<String>)> {
+    ) -> Result<(IndexMap<StackPath, NestedTemplate>, BTreeSet<String>)> {
         let mut found = IndexMap::new();
         let mut missing = BTreeSet::new();
         let root = &stack.artifact.template;
@@ -362,7 +362,7 @@ impl AssemblyReader {
         else {
             return Ok((found, missing));
         };
-        let mut to_read = vec![(String::new(), template.as_slice())];
+        let mut to_read = vec![(StackPath::ROOT, template.as_slice())];
         while let Some((path, template)) = to_read.pop() {
             for (logical_id, file) in nested_template_paths(template, folder(root), &manifests)? {
                 if found.len() >= MAX_NESTED_STACKS {
@@ -372,7 +372,7 @@ impl AssemblyReader {
                     )
                     .hint("check whether a template nests itself, directly or through other templates"));
                 }
-                let path = id(&path, &logical_id);
+                let path = path.child(&logical_id);
                 match self.documents.get(&file) {
                     Some(template) => {
                         found.insert(path.clone(), NestedTemplate { file, template: template.clone() });
@@ -414,13 +414,14 @@ impl AssemblyReader {
         let key = selector.key(index)?;
         let document = without_includes(self.documents.get(&artifact.template)?);
         let template = Template::parse(&document, key.stack.as_str()).ok()?;
-        let sources = sources(self.request.parameters.of(artifact.names()), artifact.parameters.clone());
+        let sources =
+            sources(self.request.parameters.for_stack(artifact.names()), artifact.parameters.clone());
         let pseudo = pseudo(&key, &self.request.account, &artifact.notification_arns);
         let mut all = links(&template, &sources, &pseudo);
         // The templates that are nested in a stack are read only if the stack is selected.
         let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).ok()?;
         for (path, nested) in nested {
-            let key = key_of(&key, &path);
+            let key = path.record_key(&key);
             let Ok(template) = Template::parse(&without_includes(&nested.template), key.stack.as_str())
             else {
                 continue;
@@ -468,8 +469,9 @@ impl AssemblyReader {
             .iter()
             .map(|path| AssetManifest::parse(self.document(path)?, path))
             .collect::<Result<_>>()?;
-        let of_nested = nested.iter().map(|(path, nested)| (path.as_str(), nested.template.as_slice()));
-        let constructs = constructs::of_stack(of_nested.chain([("", template.as_slice())]), &metadata);
+        let of_nested = nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
+        let constructs =
+            constructs::of_stack(of_nested.chain([(StackPath::root(), template.as_slice())]), &metadata);
         let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
         let mut tags = artifact.tags;
         for (key, value) in metadata.stack_tags {
@@ -788,7 +790,7 @@ mod tests {
         assert_eq!(rounds, ["manifest.json", "t.json S.assets.json", "c.json", "g.json"]);
         let selection = reader.finish().unwrap();
         let [stack] = &selection.stacks[..] else { panic!("one stack") };
-        let mut paths: Vec<&str> = stack.nested.keys().map(String::as_str).collect();
+        let mut paths: Vec<&str> = stack.nested.keys().map(StackPath::as_str).collect();
         paths.sort_unstable();
         assert_eq!(paths, ["C", "C~G", "D", "D~G"]);
         assert_eq!(stack.nested["D~G"].file, "g.json");

@@ -12,10 +12,10 @@ use super::nested::nested_template_paths;
 use super::path::folder;
 use super::selection::pseudo;
 use super::tree::{Assembly, AssemblyStack};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::json::to_utf8;
 use crate::name::RecordKey;
-use crate::state::tree::{id, parts};
 use crate::template::{ParameterSources, partial};
 
 /// How deep stacks may be nested. Templates that name each other would have no end.
@@ -35,7 +35,7 @@ pub struct DeclaredTemplate {
     /// The values that the manifest gives to the parameters of the root stack.
     pub parameters: IndexMap<String, String>,
     /// The logical ids of the nested stacks, as in `Child~Grandchild`. It is empty for the root stack.
-    pub path: String,
+    pub path: StackPath,
     pub document: Value,
     pub manifests: Vec<AssetManifest>,
 }
@@ -44,7 +44,7 @@ pub struct DeclaredTemplate {
 #[derive(Clone, Debug)]
 pub struct DeclaredResource {
     /// In a nested stack, the logical ids of the stacks come first, as in `Child~Queue`.
-    pub id: String,
+    pub id: ResourceAddress,
     /// The construct path, or else the stack and the id.
     pub name: String,
     /// The templates of the whole app, and the position of its own among them.
@@ -66,7 +66,7 @@ impl DeclaredResource {
     }
 
     fn declaration(&self) -> &Value {
-        &self.template().document["Resources"][parts(&self.id).1]
+        &self.template().document["Resources"][self.id.logical_id().as_str()]
     }
 }
 
@@ -91,7 +91,7 @@ pub fn find(
     let path = shortened(wanted.trim_matches('/'));
     let is_called = |resource: &&DeclaredResource| {
         let in_stack = format!("{}/{}", templates[resource.position].stack, resource.id);
-        [resource.name.as_str(), &resource.id, parts(&resource.id).1, &in_stack].contains(&path)
+        [resource.name.as_str(), &resource.id, &resource.id.logical_id(), &in_stack].contains(&path)
     };
     let mut found: Vec<&DeclaredResource> = all.iter().filter(is_called).collect();
     if found.is_empty() {
@@ -131,19 +131,19 @@ fn of_types(
         metadata.merge(Metadata::parse(&read(path)?, path)?);
     }
     let mut found = Vec::new();
-    let mut unread = vec![(String::new(), artifact.template.clone())];
+    let mut unread = vec![(StackPath::ROOT, artifact.template.clone())];
     while let Some((nested, path)) = unread.pop() {
         let bytes = read(&path)?;
-        if nested.matches('~').count() < DEEPEST {
+        if nested.depth() < DEEPEST {
             let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
-            unread.extend(inner.into_iter().map(|(logical_id, path)| (id(&nested, &logical_id), path)));
+            unread.extend(inner.into_iter().map(|(logical_id, path)| (nested.child(&logical_id), path)));
         }
-        let constructs = of_stack([(nested.as_str(), bytes.as_slice())].into_iter(), &metadata);
+        let constructs = of_stack([(&nested, bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
-                let id = id(&nested, logical_id);
+                let id = nested.join(logical_id);
                 // If a nested stack has the same logical id, the shortest of their paths is that outside of it.
                 let paths = if nested.is_empty() { metadata.paths.get(logical_id) } else { None };
                 let shortest = paths

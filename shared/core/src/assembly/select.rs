@@ -7,8 +7,9 @@ use super::input::StackValues;
 use super::order::{Dependencies, add_without_circles, sort_into_levels};
 use super::selection::MAX_LISTED;
 use super::tree::{Assembly, AssemblyStack};
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result, nearest};
-use crate::name::{Account, RecordKey, Region, StackName};
+use crate::name::{Account, ExportName, RecordKey, Region, StackName};
 use crate::template::Links;
 
 /// What the input of a run says about the selection of stacks.
@@ -44,7 +45,7 @@ pub struct StackToDeploy {
     pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends or whose outputs it reads, as indices.
     pub producers_in_other_accounts: Vec<usize>,
-    pub exports: BTreeSet<String>,
+    pub exports: BTreeSet<ExportName>,
 }
 
 /// Selects the stacks of a run in two steps. First it follows the dependencies that the manifests declare.
@@ -269,15 +270,15 @@ impl StackSelector {
     }
 
     /// Returns the selected stacks by region and by the names in one of their lists.
-    fn by_name<'a>(
+    fn by_name<'a, Name: AsRef<str> + 'a>(
         &'a self,
         keys: &'a BTreeMap<usize, RecordKey>,
-        names: fn(&Links) -> &BTreeSet<String>,
+        names: fn(&Links) -> &BTreeSet<Name>,
     ) -> BTreeMap<(&'a Region, &'a str), Vec<usize>> {
         let mut found: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for (n, key) in keys {
             for name in self.links.get(n).into_iter().flat_map(names) {
-                found.entry((&key.region, name.as_str())).or_default().push(*n);
+                found.entry((&key.region, name.as_ref())).or_default().push(*n);
             }
         }
         found
@@ -457,7 +458,11 @@ fn requested_stacks(
 
 /// Creates the error for the name of a nested stack, which cannot be deployed by itself (requirement E8).
 fn nested_stack_requested(pattern: &str) -> Option<Error> {
-    let (parent, _) = pattern.split_once('~')?;
+    let (parent, _) = StackPath::split_stack_name(pattern);
+    if parent == pattern {
+        return None;
+    }
+
     Some(
         Error::new(Code::InvalidInput, format!("`{pattern}` is a nested stack of `{parent}`"))
             .hint(format!("deploy `{parent}`, which deploys its nested stacks too")),

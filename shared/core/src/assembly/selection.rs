@@ -12,10 +12,10 @@ use super::input::{DeployInput, StackValues};
 use super::manifest::TemplateFacts;
 use super::nested::NestedTemplate;
 use super::order::{Dependencies, add_without_circles, sort_into_levels};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::name::{Account, RecordKey, Region, StackName};
+use crate::name::{Account, ExportName, LogicalId, RecordKey, Region, StackName};
 use crate::resource_types;
-use crate::state::tree::key_of;
 use crate::template::account_readers::admitting_cdkd;
 use crate::template::{NestedStack, ParameterSources, PseudoParameters, Template, nest};
 
@@ -52,7 +52,7 @@ pub struct SelectedStack {
     pub facts: TemplateFacts,
     /// The templates of the stacks nested in this one, by their paths (see [`crate::state::tree`]). Parents
     /// come before their children.
-    pub nested: IndexMap<String, NestedTemplate>,
+    pub nested: IndexMap<StackPath, NestedTemplate>,
     /// The parameters in the manifest. Those in the input of the run take precedence (requirement T15).
     pub parameters: IndexMap<String, String>,
     pub tags: IndexMap<String, String>,
@@ -72,14 +72,14 @@ pub struct SelectedStack {
     /// The stacks of other accounts on which it depends, as indices in the assembly.
     pub producers_in_other_accounts: Vec<usize>,
     /// The names that the stack and its nested stacks export, as far as the templates tell.
-    pub exports: BTreeSet<String>,
+    pub exports: BTreeSet<ExportName>,
     pub asset_manifests: Vec<AssetManifest>,
     /// The constructs that have assets of the legacy synthesizer.
     pub legacy_assets: Vec<String>,
     /// The constructs by the ids of their resources, as far as the assembly says.
-    pub constructs: BTreeMap<String, Construct>,
+    pub constructs: BTreeMap<ResourceAddress, Construct>,
     /// The ids of the resources that the metadata excludes from moves.
-    pub do_not_refactor: Vec<String>,
+    pub do_not_refactor: Vec<ResourceAddress>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
     /// The stage of the stack, if the input names no stack in it.
@@ -236,7 +236,7 @@ impl SelectedStack {
     /// Collects the values of the stack's parameters from the manifest and from `run`, the parameters in the
     /// input of the run. Those from the record are not known yet.
     pub fn sources(&self, run: &StackValues) -> ParameterSources {
-        sources(run.of(self.names()), self.parameters.clone())
+        sources(run.for_stack(self.names()), self.parameters.clone())
     }
 
     /// Returns the pseudo parameters before the record has been read. Instead of the real stack id they have
@@ -246,12 +246,12 @@ impl SelectedStack {
     }
 
     /// Whether the templates have a resource. The id of one in a nested stack begins with the path of that stack.
-    pub fn has_resource(&self, id: &str) -> bool {
-        let (path, logical_id) = crate::state::tree::parts(id);
-        let nested = self.nested.get(path).map(|nested| &nested.template);
-        let template = if path.is_empty() { Some(&self.template) } else { nested };
+    pub fn has_resource(&self, address: &ResourceAddress) -> bool {
+        let (path, logical_id) = address.parts();
+        let nested = self.nested.get(&path).map(|nested| &nested.template);
+        let template = if path.is_root() { Some(&self.template) } else { nested };
         let template = template.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(bytes).ok());
-        template.is_some_and(|template| template["Resources"].get(logical_id).is_some())
+        template.is_some_and(|template| template["Resources"].get(logical_id.as_str()).is_some())
     }
 
     /// The key of the record under which the stack is deployed.
@@ -268,9 +268,9 @@ impl SelectedStack {
     /// Parses the templates of the nested stacks.
     ///
     /// Fails as [`Template::parse`]. The error combines those of all templates.
-    pub fn nested_templates(&self) -> Result<IndexMap<String, NestedStack>> {
+    pub fn nested_templates(&self) -> Result<IndexMap<LogicalId, NestedStack>> {
         let templates = self.nested.iter().map(|(path, nested)| {
-            let name = key_of(&self.key(), path).stack;
+            let name = path.record_key(&self.key()).stack;
             Ok((path.clone(), Template::parse(&nested.template, name.as_str())?))
         });
         Ok(nest(Error::collect(templates)?))

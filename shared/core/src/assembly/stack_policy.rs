@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::glob::glob_matches;
 use crate::json::listed;
+use crate::name::ResourceType;
 use crate::template::for_cloudformation::probes;
 use crate::template::for_cloudformation::{StackProtection, is_being_adopted};
 
@@ -105,14 +106,14 @@ fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
     let mut denied = Vec::new();
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let type_name = resource["Type"].as_str().unwrap_or_default();
-        if !actions.iter().all(|action| allows(&policy, action, logical_id, type_name)) {
+        if !actions.iter().all(|action| allows(&policy, action, logical_id, &type_name.into())) {
             denied.push(logical_id.clone());
         }
     }
     denied
 }
 
-fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &str) -> bool {
+fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceType) -> bool {
     let applies = |statement: &&Value| {
         let mut conditions = statement["Condition"].as_object().into_iter().flatten();
         covers(statement, "Action", action)

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::digest::Digest;
 use crate::error::Result;
 use crate::format::{self, Format, Unreadable};
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey};
 use crate::plan::live::resource::Resource;
 
 /// Returns the key of the document in the state bucket: `cdkd-drift/{prefix}/{stack}/{region}/observed.json`.
@@ -35,7 +35,7 @@ pub struct Observations {
 /// What AWS had for a resource, without texts that may be secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Observed {
-    identifier: String,
+    identifier: PhysicalId,
     /// The digest of the properties that were deployed, and of what was accepted since. A deploy of the resource begins anew.
     deployed: Digest,
     model: Value,
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn a_deploy_makes_what_was_remembered_worthless() {
         let resource = |timeout: u32| Resource {
-            logical_id: "Queue".into(),
+            address: "Queue".into(),
             part: String::new(),
             type_name: "AWS::SQS::Queue".into(),
             identifier: "https://q".into(),

@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+use crate::address::ResourceAddress;
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::with_warnings;
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::plan::live::compare::{Difference, Differences};
 use crate::plan::live::shown::HIDDEN;
 use crate::references::abridged;
@@ -25,8 +26,8 @@ pub struct ChangedResource {
     /// The construct path, if the template has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    pub r#type: String,
-    pub identifier: String,
+    pub r#type: ResourceType,
+    pub identifier: PhysicalId,
     /// Whether the resource does not exist any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
@@ -45,7 +46,7 @@ impl ChangedResource {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NotCompared {
     pub resource: String,
-    pub r#type: String,
+    pub r#type: ResourceType,
     pub reason: String,
     /// Whether a resource of its type can be compared, but a read has failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -101,7 +102,7 @@ impl CheckedStack {
     }
 
     /// Adds the construct paths, which are by logical id, to the changed resources.
-    pub fn name_constructs(&mut self, paths: &BTreeMap<String, String>) {
+    pub fn name_constructs(&mut self, paths: &BTreeMap<ResourceAddress, String>) {
         for changed in &mut self.changed {
             let (id, part) =
                 changed.resource.split_at(changed.resource.find(' ').unwrap_or(changed.resource.len()));

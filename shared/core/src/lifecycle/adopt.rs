@@ -5,8 +5,10 @@ use serde_json::{Map, Value, json};
 use super::engine::{Engine, put};
 use super::steps::StepEnd;
 use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
+use crate::name::PhysicalId;
 use crate::plan::identity::physical_resources;
 use crate::plan::live::compare::deployed;
 use crate::plan::live::imported::{unconfirmed_properties, with_found_values};
@@ -21,7 +23,6 @@ use crate::run::documents::adoption::{ProbedAttributes, ProbedResource, warning_
 use crate::run::steps::apply::Work;
 use crate::schema;
 use crate::secrets::chance::KnownTexts;
-use crate::state::tree::parts;
 use crate::state::{Origin, ResourceState};
 use crate::value::MASK;
 
@@ -34,11 +35,11 @@ pub struct Adoption<'a> {
 
 impl<'a> Adoption<'a> {
     /// Returns where CloudFormation has told attributes of a resource, if it was asked for any.
-    fn probed(self, id: &str, state: &ResourceState) -> Option<ProbedResource<'a>> {
-        let (path, logical_id) = parts(id);
-        let stack_id = self.stack.stack_id_at(path);
+    fn probed(self, address: &ResourceAddress, state: &ResourceState) -> Option<ProbedResource<'a>> {
+        let (path, logical_id) = address.parts();
+        let stack_id = self.stack.stack_id_at(&path);
         let probing = self.probed?.stacks.get(stack_id)?;
-        let attributes = probing.attributes(logical_id);
+        let attributes = probing.attributes(&logical_id);
         if attributes.is_empty() {
             return None;
         }
@@ -49,9 +50,10 @@ impl<'a> Adoption<'a> {
         Some(ProbedResource { secret: &probing.secret, attributes, stacks, visible })
     }
 
-    fn address(self, id: &'a str) -> Address<'a> {
-        let (path, logical_id) = parts(id);
-        Address { stack: self.stack.stack_id_at(path).split('/').nth(1).unwrap_or_default(), logical_id }
+    fn address(self, resource: &ResourceAddress) -> String {
+        let (path, logical_id) = resource.parts();
+        let stack = self.stack.stack_id_at(&path).split('/').nth(1).unwrap_or_default();
+        Address { stack, logical_id: &logical_id }.to_string()
     }
 }
 
@@ -66,10 +68,10 @@ impl Engine<'_> {
         adoption: Option<Adoption<'_>>,
     ) -> Result<StepEnd> {
         // The physical id is that of CloudFormation, also where Cloud Control has another identifier.
-        let physical_id = step.identifier.as_deref().unwrap_or_default();
+        let physical_id = step.existing_id()?;
         let mut state = target.after(&ResourceState::new(target.type_name(), physical_id));
         if self
-            .resource(target.logical_id)
+            .resource(target.address)
             .is_some_and(|known| known.has_same_id(&state) && known.properties() == state.properties())
         {
             return Ok(StepEnd::Unchanged);
@@ -90,16 +92,16 @@ impl Engine<'_> {
         }
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
-            self.complete_adopted(target.logical_id, &mut state, adoption).await?;
+            self.complete_adopted(target.address, &mut state, adoption).await?;
         } else if step.provisioner.has_parts() {
             self.import_parts(step, target, &mut state).await?;
         }
-        Ok(self.change(vec![put(target.logical_id, state)]).await?.did(Work::Adopt))
+        Ok(self.change(vec![put(target.address, state)]).await?.did(Work::Adopt))
     }
 
     /// Leaves to the next deploy what an imported resource lacks of the template, and says so.
     fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
-        let id = target.logical_id;
+        let id = target.address;
         let wanted = deployed(state);
         let on_demand = OnDemand::find(target.type_name(), &wanted, model);
 
@@ -115,7 +117,7 @@ impl Engine<'_> {
         if let Some(fixed) = fixed.filter(|fixed| names.iter().any(|name| name == fixed)) {
             let message = format!(
                 "`{}` has another {fixed} than `{id}`, so the next deploy would replace it",
-                state.physical_id()
+                state.id()
             );
             return Err(
                 Error::new(Code::CannotAdopt, message).hint("describe the resource in the app as it is")
@@ -143,17 +145,17 @@ impl Engine<'_> {
 
     /// Claims the policies that exist in the places of an expanded resource, and lets the next deploy write them.
     async fn import_parts(&self, step: &Step, target: &Target<'_>, state: &mut ResourceState) -> Result<()> {
-        check_id_of_policy(target.logical_id, &target.desired, state.physical_id())?;
+        check_id_of_policy(target.address, &target.desired, state.id())?;
         if let Some(owner) = self.other_stack_with(target, state).await? {
             let message =
-                format!("`{}` cannot be taken over, because {owner} has it in its state", target.logical_id);
+                format!("`{}` cannot be taken over, because {owner} has it in its state", target.address);
             return Err(Error::new(Code::CannotAdopt, message)
                 .hint("add the statements to the policy of that stack instead"));
         }
         self.leave_out_missing_parts(step, state).await?;
-        let parts = physical_resources(&step.logical_id, state);
+        let parts = physical_resources(&step.address, state);
         if parts.is_empty() {
-            return Err(not_found(target, state.physical_id()));
+            return Err(not_found(target, state.id()));
         }
         for part in parts {
             state.set_stale(&part.identifier);
@@ -164,7 +166,7 @@ impl Engine<'_> {
 
     async fn adopted_model(&self, target: &Target<'_>, state: &ResourceState) -> Result<Option<Value>> {
         let routing = &self.settings.routing;
-        let physical_id = state.physical_id();
+        let physical_id = state.id();
         match identifier_of_adopted(
             &target.schema,
             &routing.account,
@@ -182,7 +184,7 @@ impl Engine<'_> {
         if !step.provisioner.has_parts() {
             return Ok(());
         }
-        for part in physical_resources(&step.logical_id, state) {
+        for part in physical_resources(&step.address, state) {
             if self.read(state, &part.type_name, &part.identifier).await?.is_none() {
                 state.remove_part(&part.identifier, &part.type_name);
                 state.set_incomplete(true);
@@ -194,36 +196,36 @@ impl Engine<'_> {
     /// Adds what only CloudFormation knows about a resource to its state.
     async fn complete_adopted(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         state: &mut ResourceState,
         adoption: Adoption<'_>,
     ) -> Result<()> {
-        state.set_protected(adoption.stack.protected.contains(id));
-        let remains = has_to_remain(state.resource_type(), state.physical_id(), state.properties())
-            || adoption.stack.handles.contains(id)
+        state.set_protected(adoption.stack.protected.contains(address));
+        let remains = has_to_remain(state.type_name(), state.id(), state.properties())
+            || adoption.stack.handles.contains(address)
             // With a reference in the place of a secret, CloudFormation would call the handler.
-            || adoption.stack.name_sources.contains(id) && !deployed(state).to_string().contains(MASK);
+            || adoption.stack.name_sources.contains(address) && !deployed(state).to_string().contains(MASK);
         if state.is_doubtful() || state.is_incomplete() {
-            self.log.warn(id, warning_of_missing(id, state.resource_type(), state.physical_id()));
+            self.log.warn(address, warning_of_missing(address, state.type_name(), state.id()));
         } else if remains {
-            state.set_stack(&adoption.address(id).to_string());
+            state.set_stack(&adoption.address(address));
         }
 
-        let mut told = match adoption.probed(id, state) {
-            Some(probed) => self.host.read_probes(id, probed).await?,
+        let mut told = match adoption.probed(address, state) {
+            Some(probed) => self.host.read_probes(address, probed).await?,
             None => Map::new(),
         };
-        if !schema::is_custom(state.resource_type()) {
+        if !schema::is_custom(state.type_name()) {
             // An attribute that repeats a property is known from that.
             told.retain(|name, value| *value != MASK || state.properties().get(name).is_none());
         }
         for (name, _) in told.iter().filter(|(_, value)| **value == MASK) {
-            self.log.warn(id, format!("CloudFormation cannot tell `{name}` of `{id}` as a text or a list; what uses it keeps its value"));
+            self.log.warn(address, format!("CloudFormation cannot tell `{name}` of `{address}` as a text or a list; what uses it keeps its value"));
         }
         told.extend(state.attributes());
         state.set_own_attributes(told);
 
-        if state.resource_type() == CFN_JSON {
+        if state.type_name() == CFN_JSON {
             let parsed = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
             state.set_attributes(Map::from_iter([(
                 "Value".to_owned(),
@@ -234,9 +236,9 @@ impl Engine<'_> {
     }
 }
 
-fn not_found(target: &Target<'_>, physical_id: &str) -> Error {
+fn not_found(target: &Target<'_>, physical_id: &PhysicalId) -> Error {
     let message =
-        format!("`{}` ({}) could not be found as `{physical_id}`", target.logical_id, target.type_name());
+        format!("`{}` ({}) could not be found as `{physical_id}`", target.address, target.type_name());
     Error::new(Code::CannotAdopt, message)
         .hint("check the identifier, and that the resource exists in this account and region")
 }

@@ -11,9 +11,11 @@ use super::engine::{Engine, RecordedResource, finish, put};
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
+use crate::address::ResourceAddress;
 use crate::arn::execution_name;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
+use crate::name::PhysicalId;
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::live::owners::as_planned;
 use crate::plan::ownership::has_generated_id;
@@ -27,7 +29,7 @@ use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
-use crate::state::tree::{NESTED, parts};
+use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceState};
 use crate::template::{Resource, StackTree, ValueSources};
 use crate::value::Node;
@@ -38,13 +40,13 @@ pub(super) struct Deploy<'d> {
     pub tree: &'d StackTree<'d>,
     pub plan: &'d Plan,
     /// For each resource, by its id, the resources of the same stack on which it depends.
-    pub needs: IndexMap<String, Vec<String>>,
+    pub needs: IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     /// The resources that use a role or policy which this run changes.
-    pub new_permissions: BTreeSet<String>,
+    pub new_permissions: BTreeSet<ResourceAddress>,
     /// The resources that use another one which this run creates.
-    pub new_dependencies: BTreeSet<String>,
+    pub new_dependencies: BTreeSet<ResourceAddress>,
     /// The new resources for which the run does not wait until AWS has finished them.
-    pub stabilize_later: BTreeSet<String>,
+    pub stabilize_later: BTreeSet<ResourceAddress>,
     /// It is there if the stack comes from CloudFormation.
     pub adoption: Option<Adoption<'d>>,
     /// What the stack goes back to, if the run is a rollback.
@@ -63,7 +65,9 @@ impl<'d> Deploy<'d> {
         options: &DeployOptions<'d>,
     ) -> Result<Self> {
         let needs = tree.dependencies()?;
-        let is_published = tree.stacks().all(|(path, _)| plan.kept.iter().any(|kept| kept == path))
+        let is_published = tree
+            .stacks()
+            .all(|(path, _)| plan.stored_templates.iter().any(|kept| kept == path))
             && engine.record().deploy().is_some_and(|deploy| deploy.parameters == plan.parameters.stored());
 
         Ok(Self {
@@ -84,30 +88,30 @@ impl<'d> Deploy<'d> {
     /// Creates, updates or replaces one resource, so that it is as the template says.
     pub async fn apply(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
-        let logical_id = step.logical_id.as_str();
-        let continues_create = step.operation == Operation::Create && engine.has_open_call(logical_id);
-        let has_begun_early = self.has_early_call(logical_id);
+        let address = &step.address;
+        let continues_create = step.operation == Operation::Create && engine.has_open_call(address);
+        let has_begun_early = self.has_early_call(address);
 
         // An earlier invocation may have left a call. Its error is kept for now, because a denied replacement may be allowed below, and
         // a failed undo may be only a warning.
-        let earlier_failure = match engine.recover_calls(logical_id, true).await {
+        let earlier_failure = match engine.recover_calls(address, true).await {
             Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
                 // Other steps may have used the unfinished resource. The next invocation goes through all steps again, so they
                 // get the values of the second try.
-                engine.note_early_failure(logical_id, &error);
+                engine.note_early_failure(address, &error);
                 engine.interrupt();
                 return Ok(StepEnd::Unfinished);
             }
             Err(error) => Some(error),
         };
 
-        let Some((_, resource)) = self.tree.resource(logical_id) else {
-            let message = format!("the plan has a step for `{logical_id}`, the template does not");
+        let Some((_, resource)) = self.tree.resource(address) else {
+            let message = format!("the plan has a step for `{address}`, the template does not");
             return Err(Error::new(Code::InternalError, message));
         };
-        let is_nested_stack = self.tree.stack(logical_id).is_ok();
+        let is_nested_stack = self.tree.stack(&address.nested_stack()).is_ok();
         if is_nested_stack {
             return match earlier_failure {
                 Some(error) => Err(error),
@@ -124,7 +128,7 @@ impl<'d> Deploy<'d> {
                 Fault::ReplacementDenied => replacement_was_denied = true,
                 Fault::NotUpdatable => refused_update = Some(error),
                 _ => {
-                    let (Some(state), Ok(Some(target))) = (engine.resource(logical_id), target) else {
+                    let (Some(state), Ok(Some(target))) = (engine.resource(address), target) else {
                         return Err(error);
                     };
                     return self.fail_update(&target, &state, error).await;
@@ -147,16 +151,16 @@ impl<'d> Deploy<'d> {
         // Two logical ids can stand for one physical resource. Locking the present and the wanted identities
         // keeps their steps from running at the same time.
         let mut wanted = identity::described(target.type_name(), &target.desired);
-        if let Some(state) = engine.resource(logical_id) {
+        if let Some(state) = engine.resource(address) {
             wanted.extend(identity::embedded(&state, &target.desired));
         }
         let wanted_identities = wanted.into_iter().map(|physical| physical.identity);
-        let identities = wanted_identities.chain(engine.identities_of(logical_id)).collect();
+        let identities = wanted_identities.chain(engine.identities_of(address)).collect();
         let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
 
         let end = match refused_update {
             Some(error) => {
-                let Some(state) = engine.resource(logical_id) else { return Err(error) };
+                let Some(state) = engine.resource(address) else { return Err(error) };
                 Box::pin(self.replace_or_fail(step, &target, &state, error)).await?
             }
             None => self.converge(step, &target, resource).await?,
@@ -175,7 +179,7 @@ impl<'d> Deploy<'d> {
         if !step.may_replace || end == StepEnd::Did(Work::Replace) {
             return Ok(end);
         }
-        let (Some(old), Some(new)) = (&step.before, self.engine.resource(&step.logical_id)) else {
+        let (Some(old), Some(new)) = (&step.before, self.engine.resource(&step.address)) else {
             return Ok(end);
         };
         if !old.is_replaced_by(&new) {
@@ -183,17 +187,17 @@ impl<'d> Deploy<'d> {
         }
 
         self.allow_replacement(step).await?;
-        self.note_creation(&step.logical_id).await?;
+        self.note_creation(&step.address).await?;
         Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end })
     }
 
     /// Notes that this run has created the resource that a handler has put in the place of an imported one.
-    async fn note_creation(&self, logical_id: &str) -> Result<()> {
-        if let Some(mut state) = self.engine.resource(logical_id).filter(ResourceState::is_imported)
-            && schema::is_custom(state.resource_type())
+    async fn note_creation(&self, address: &ResourceAddress) -> Result<()> {
+        if let Some(mut state) = self.engine.resource(address).filter(ResourceState::is_imported)
+            && schema::is_custom(state.type_name())
         {
             state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark: None }));
-            self.engine.change(vec![put(logical_id, state)]).await?;
+            self.engine.change(vec![put(address, state)]).await?;
         }
         Ok(())
     }
@@ -206,20 +210,20 @@ impl<'d> Deploy<'d> {
         }
 
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
-        finish!(engine.discard_unfinished(target.logical_id).await?);
+        finish!(engine.discard_unfinished(target.address).await?);
         let work_if_new = if step.before.is_some() { Work::Replace } else { Work::Create };
 
         // The plan may take a resource of an earlier deploy into use again.
         if let Some(earlier) = Box::pin(self.planned_return(step, target)).await? {
-            let current = engine.resource(target.logical_id);
+            let current = engine.resource(target.address);
             let end = Box::pin(engine.take_back(target, earlier, current.as_ref())).await?;
             return Ok(end.did(work_if_new));
         }
 
-        let Some(state) = engine.resource(target.logical_id) else {
+        let Some(state) = engine.resource(target.address) else {
             return Ok(self.create(step, target, None).await?.did(work_if_new));
         };
-        if state.resource_type() != target.type_name() {
+        if state.type_name() != target.type_name() {
             return Ok(self.create(step, target, Some(&state)).await?.did(work_if_new));
         }
 
@@ -229,7 +233,7 @@ impl<'d> Deploy<'d> {
         }
 
         // A delete that has failed may have removed the resource after all.
-        let Some(state) = engine.confirm(&RecordedResource::live(target.logical_id, &state)).await? else {
+        let Some(state) = engine.confirm(&RecordedResource::live(target.address, &state)).await? else {
             return Ok(self.create(step, target, None).await?.did(work_if_new));
         };
         if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
@@ -244,7 +248,7 @@ impl<'d> Deploy<'d> {
         match target.required_change(&state) {
             // Only the record changes, for example for another `DeletionPolicy`.
             RequiredChange::Same if plan::differs_on_record(&state, resource, &target.dependencies) => {
-                Ok(engine.change(vec![put(target.logical_id, target.noted(&state))]).await?.did(Work::Note))
+                Ok(engine.change(vec![put(target.address, target.noted(&state))]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
             RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
@@ -273,7 +277,7 @@ impl<'d> Deploy<'d> {
 
         // Only the refusal has shown that the provider needs a replacement.
         if target.may_be_imported && Fault::of(&error) == Fault::ReplacementDenied {
-            let state = engine.resource(target.logical_id).unwrap_or_else(|| state.clone());
+            let state = engine.resource(target.address).unwrap_or_else(|| state.clone());
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, &state)).await;
         }
         self.replace_or_fail(step, target, state, error).await
@@ -301,7 +305,7 @@ impl<'d> Deploy<'d> {
         plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
 
         // An earlier try of the update may have changed something.
-        self.replace(step, target, engine.resource(target.logical_id).as_ref().unwrap_or(state)).await
+        self.replace(step, target, engine.resource(target.address).as_ref().unwrap_or(state)).await
     }
 
     /// Returns a target whose update may replace the resource, if [that is allowed](Self::allow_replacement).
@@ -314,29 +318,29 @@ impl<'d> Deploy<'d> {
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
         // What was built on an early create that has failed since is made again for the second try.
         let is_made_again = step.operation == Operation::Create
-            && self.plan.early_until.is_some()
+            && self.plan.turn_started_at.is_some()
             && !holds_data(&step.type_name);
         let is_planned = step.operation == Operation::Replace || step.may_replace || is_made_again;
         if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
                 "`{}` ({}) would have to be replaced, which the plan did not show",
-                step.logical_id, step.type_name
+                step.address, step.type_name
             );
             let hint = "give the resource another logical id if it may be replaced";
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint(hint)
-                .detail("logicalId", step.logical_id.as_str()));
+                .detail("logicalId", &step.address));
         }
 
         if step.refuses_replacement {
-            let name = format!("{}.{}", self.engine.key().stack, step.logical_id);
+            let name = format!("{}.{}", self.engine.key().stack, step.address);
             let message = format!(
                 "AWS can make this change of `{name}` ({}) only with a new resource, which would lose its data",
                 step.type_name
             );
             return Err(Error::new(Code::DataLossRefused, message)
                 .hint(format!("take the change back, or allow the loss with `--allow-data-loss {name}`"))
-                .detail("logicalId", step.logical_id.as_str()));
+                .detail("logicalId", &step.address));
         }
 
         plan::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
@@ -359,9 +363,7 @@ impl<'d> Deploy<'d> {
         let is_deleted_first = plan::is_deleted_first(target.policy_for_old(), old, target.type_name());
         if is_deleted_first {
             let policy = plan::replacement_policy(target.policy_for_old(), old, target.type_name());
-            finish!(
-                self.engine.dispose(&RecordedResource::live(target.logical_id, old), policy).await?.end()
-            );
+            finish!(self.engine.dispose(&RecordedResource::live(target.address, old), policy).await?.end());
         }
 
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
@@ -371,7 +373,7 @@ impl<'d> Deploy<'d> {
     /// on with a warning, unless AWS shows that the resource differs from the template.
     async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
-        let is_open = engine.has_open_call(target.logical_id);
+        let is_open = engine.has_open_call(target.address);
         if error.code() != Code::ProvisioningFailed || is_open || !is_only_undo(state, target) {
             return Err(error);
         }
@@ -392,21 +394,23 @@ impl<'d> Deploy<'d> {
             "what an earlier deploy may have changed could not be undone: {}; each deploy tries again, until the resource gets another logical id",
             error.message()
         );
-        engine.log.warn(target.logical_id, message);
-        Ok(engine.change(vec![put(target.logical_id, state)]).await?.did(Work::Note))
+        engine.log.warn(target.address, message);
+        Ok(engine.change(vec![put(target.address, state)]).await?.did(Work::Note))
     }
 
     /// Writes the properties and the outputs of a nested stack to its state, after the resources in it have been deployed.
     async fn record_nested_stack(&self, step: &Step, resource: &Resource) -> Result<StepEnd> {
-        let path = step.logical_id.as_str();
-        let stack_id = self.plan.nested.get(path).ok_or_else(|| {
+        let path = &step.address;
+        let stack_id = self.plan.nested.get(path.as_str()).ok_or_else(|| {
             Error::new(Code::InternalError, format!("the plan has no id for the nested stack `{path}`"))
         })?;
 
         let before = self.engine.resource(path).filter(|state| !state.is_unfinished());
         let mut state = before.clone().unwrap_or_else(|| ResourceState::new(NESTED, stack_id));
         let (properties, outputs) = self
-            .evaluate(|known| Ok((self.tree.properties(path, known)?, self.tree.attributes(path, known)?)))
+            .evaluate(|known| {
+                Ok((self.tree.properties(path, known)?, self.tree.attributes(&path.nested_stack(), known)?))
+            })
             .await?;
 
         let place = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
@@ -439,21 +443,22 @@ impl<'d> Deploy<'d> {
     /// Returns the desired state of a resource, or `None` if it uses an attribute of another resource that is still being created,
     /// and AWS does not return this attribute yet.
     async fn target<'a>(&self, step: &'a Step, resource: &Resource) -> Result<Option<Target<'a>>> {
-        let logical_id = step.logical_id.as_str();
+        let address = &step.address;
         let by_type = choose(Subject::Type(&resource.type_name));
         let schema = schema_of(&resource.type_name)?;
-        let (path, id_in_template) = parts(logical_id);
-        let place = TemplateLocation::stack(self.tree.stack(path)?.key.stack.as_str()).at(id_in_template);
+        let (path, id_in_template) = address.parts();
+        let place = TemplateLocation::stack(self.tree.stack(&path)?.key.stack.as_str()).at(id_in_template);
         let (node, tags) = self
-            .evaluate(|known| Ok((self.tree.properties(logical_id, known)?, self.tree.tags(path, known)?)))
+            .evaluate(|known| Ok((self.tree.properties(address, known)?, self.tree.tags(&path, known)?)))
             .await?;
 
         let has_remained = step.before.as_ref().is_some_and(|state| Address::of(state).is_some());
         let remains = self.adoption.is_some() || has_remained && step.operation != Operation::Replace;
         plan::check_service_only(&resource.type_name, &node, remains).map_err(|error| error.place(&place))?;
 
-        let dependencies = self.needs.get(logical_id).cloned().unwrap_or_default();
-        let is_unfinished = |id: &String| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
+        let dependencies = self.needs.get(address).cloned().unwrap_or_default();
+        let is_unfinished =
+            |id: &ResourceAddress| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
         let (body, placeholders) = match SecretPlaceholders::of(&node) {
             Ok(known) => known,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
@@ -464,7 +469,7 @@ impl<'d> Deploy<'d> {
         schema::coerce(&schema, &mut body);
 
         Ok(Some(Target {
-            logical_id,
+            address: address,
             by_type,
             schema,
             desired: placeholders.stored(&body),
@@ -474,9 +479,9 @@ impl<'d> Deploy<'d> {
             dependencies,
             deletion_policy: resource.deletion_policy,
             update_replace_policy: resource.update_replace_policy,
-            has_new_permissions: self.new_permissions.contains(logical_id),
-            has_new_dependencies: self.new_dependencies.contains(logical_id),
-            wait: if self.stabilize_later.contains(logical_id) { Wait::Usable } else { Wait::Settled },
+            has_new_permissions: self.new_permissions.contains(address),
+            has_new_dependencies: self.new_dependencies.contains(address),
+            wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
             may_be_imported: step.may_be_held() || step.refuses_replacement,
             restores: None,
             keeps_old: self.restoration.is_some() && step.retains(),
@@ -485,11 +490,11 @@ impl<'d> Deploy<'d> {
     }
 
     /// Returns the physical id of a resource if this run has created the resource, and the id was generated for it.
-    fn new_id(&self, logical_id: &str) -> Option<String> {
-        let mut steps = self.plan.steps().filter(|step| step.logical_id == logical_id);
+    fn new_id(&self, address: &ResourceAddress) -> Option<PhysicalId> {
+        let mut steps = self.plan.steps().filter(|step| step.address == address);
         let is_new = steps.next()?.operation == Operation::Create && steps.next().is_none();
-        let state = self.engine.resource(logical_id)?;
-        (is_new && has_generated_id(&state)).then(|| state.physical_id().to_owned())
+        let state = self.engine.resource(address)?;
+        (is_new && has_generated_id(&state)).then(|| state.id().to_owned())
     }
 
     /// Evaluates something with the resource states on record. It looks up dynamic references to `ssm` that the plan
@@ -519,7 +524,7 @@ impl<'d> Deploy<'d> {
         for (logical_id, name) in unread {
             let Some(state) = engine.resource(&logical_id) else { continue };
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
-            let (Some(live), Some(schema)) = (live, schema::lookup(state.resource_type())) else { continue };
+            let (Some(live), Some(schema)) = (live, schema::lookup(state.type_name())) else { continue };
             let mut found = attributes(&schema, &live);
 
             // By now, an empty list is the response. Attributes that are also properties are kept only if they are needed.
@@ -533,8 +538,7 @@ impl<'d> Deploy<'d> {
             // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
             found.extend(state.attributes());
-            has_found |=
-                schema::attribute(state.resource_type(), &Value::Object(found.clone()), &name).is_some();
+            has_found |= schema::attribute(state.type_name(), &Value::Object(found.clone()), &name).is_some();
             state.set_attributes(found);
             engine.change(vec![put(&logical_id, state)]).await?;
         }
@@ -549,7 +553,7 @@ fn is_only_undo(state: &ResourceState, target: &Target<'_>) -> bool {
     state.failed_call().is_some()
         && state.changed_by_hand().next().is_none()
         && !state.is_incomplete()
-        && state.resource_type() == target.type_name()
+        && state.type_name() == target.type_name()
         && schema::changed(&target.before(&known), &target.desired).is_empty()
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::engine::{Engine, RecordedResource, finish, put};
 use super::target::{Target, with_placeholders};
 use crate::error::Result;
+use crate::name::PhysicalId;
 use crate::plan::identity::{self, Described, PhysicalResource, ResourceIdentity};
 use crate::protocol::call::{End, Request, attributes_of_identifier};
 use crate::provider::{Fault, ProviderKind};
@@ -23,9 +24,9 @@ use crate::value::Node;
 /// Returns the properties that a resource state gives an attachment.
 fn content(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
-    let own = identity::described(state.resource_type(), state.properties())
+    let own = identity::described(state.type_name(), state.properties())
         .into_iter()
-        .zip(identity::described(state.resource_type(), &body));
+        .zip(identity::described(state.type_name(), &body));
     let own = own.map(|(stored, sent)| Described { identity: stored.identity, ..sent });
     let found =
         own.chain(identity::embedded(state, &body)).find(|physical| physical.identity == *identity)?;
@@ -61,7 +62,7 @@ impl Engine<'_> {
         if !facts(target.type_name()).is_attachment {
             return None;
         }
-        let own = RecordedResource::live(target.logical_id, state);
+        let own = RecordedResource::live(target.address, state);
         let wanted = Described::of(target.type_name(), target.desired.clone())?;
         (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
     }
@@ -74,7 +75,7 @@ impl Engine<'_> {
         state: &mut ResourceState,
         identities: impl IntoIterator<Item = &'t ResourceIdentity>,
     ) {
-        let own = RecordedResource::live(target.logical_id, state);
+        let own = RecordedResource::live(target.address, state);
         let others = identities.into_iter().flat_map(|identity| self.other_users(identity, &own));
         if let Some(highest) = others.map(|other| other.state.rank()).max()
             && target.restores.is_none()
@@ -93,15 +94,14 @@ impl Engine<'_> {
     ) -> Result<End> {
         let mut after = target.after(state);
         self.outrank(target, &mut after, [&wanted.identity]);
-        let then =
-            |state: &ResourceState| [vec![put(target.logical_id, state.clone())], later.clone()].concat();
+        let then = |state: &ResourceState| [vec![put(target.address, state.clone())], later.clone()].concat();
         let identifier = match &wanted.identifier {
             Some(identifier) => Some(identifier.clone()),
             None => self.find_existing(&wanted.type_name, &wanted.properties).await?,
         };
         if let Some(identifier) = identifier {
             let mut after = after.clone();
-            if state.physical_id().is_empty() {
+            if state.id().is_empty() {
                 after.set_physical_id(&identifier);
                 after.set_attributes(
                     attributes_of_identifier(&target.schema, &identifier).unwrap_or_default(),
@@ -120,7 +120,7 @@ impl Engine<'_> {
                 type_name: wanted.type_name.clone(),
                 identifier,
             };
-            let own = RecordedResource::live(target.logical_id, state);
+            let own = RecordedResource::live(target.address, state);
             if let Some(end) = self.write(&own, Some(&after), &physical, request).await? {
                 return Ok(end);
             }
@@ -137,16 +137,22 @@ impl Engine<'_> {
         state: &ResourceState,
         mut later: Vec<Change>,
     ) -> Result<End> {
-        let id = target.logical_id;
+        let id = target.address;
         let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
         let mut wanted: Vec<(String, PhysicalResource)> = parts
             .into_iter()
             .filter_map(|part| {
-                let identity =
-                    ResourceIdentity::of(part.type_name, part.identifier.as_deref(), &part.desired)?;
+                let identity = ResourceIdentity::of(
+                    &part.type_name.into(),
+                    part.identifier.as_ref().map(PhysicalId::borrowed),
+                    &part.desired,
+                )?;
                 let type_name = part.type_name.to_owned();
                 let identifier = part.identifier?;
-                Some((part.key, PhysicalResource { identity, type_name, identifier }))
+                Some((
+                    part.key,
+                    PhysicalResource { identity, type_name: type_name.into(), identifier: identifier.into() },
+                ))
             })
             .collect();
         // A rollback returns to the parts that existed, even if those were not all.
@@ -162,7 +168,7 @@ impl Engine<'_> {
         if let Some(name) = target.desired["PolicyName"].as_str()
             && state.properties()["PolicyName"] != name
         {
-            working.set_physical_id(name);
+            working.set_physical_id(&name.into());
         }
         let there = self.physical_resources(id, state);
         let is_current = |physical: &PhysicalResource| {
@@ -268,9 +274,11 @@ impl Engine<'_> {
         else {
             return Ok(None);
         };
-        sharers.extend(self.current(own).filter(|recorded| {
-            identity::identities(&recorded.logical_id, &recorded.state).contains(identity)
-        }));
+        sharers.extend(
+            self.current(own).filter(|recorded| {
+                identity::identities(&recorded.address, &recorded.state).contains(identity)
+            }),
+        );
         if sharers.is_empty() {
             return Ok(None);
         }
@@ -297,12 +305,13 @@ impl Engine<'_> {
         if patch.is_empty() {
             return self.change(request.then).await.map(Some);
         }
-        let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone() };
+        let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone().into() };
         let type_name = type_name.clone();
         let identifier = Some(identifier.clone());
         let operation = Operation::Update;
         let body = Value::from(patch);
-        let request = Request { operation, type_name, part, identifier, body, placeholders, ..request };
+        let request =
+            Request { operation, type_name, part: part.into(), identifier, body, placeholders, ..request };
         match self.call(request, None).await {
             Err(error) if Fault::of(&error) == Fault::NotFound => Ok(None),
             end => end.map(Some),
@@ -319,13 +328,13 @@ impl Engine<'_> {
         after: &mut ResourceState,
     ) -> Result<()> {
         let Some(embedded) = &facts(sent.type_name()).embedded else { return Ok(()) };
-        let own = RecordedResource::live(sent.logical_id, state);
-        let mut identities = identity::identities(sent.logical_id, state);
+        let own = RecordedResource::live(sent.address, state);
+        let mut identities = identity::identities(sent.address, state);
         let wanted = identity::embedded(state, &sent.desired);
         for item in &wanted {
             if identities.insert(item.identity.clone()) && self.other_users(&item.identity, &own).is_empty() {
                 // Only the error matters here. It keeps the update from overwriting an item of somebody else.
-                self.is_vacant(sent.logical_id, item, ProviderKind::Service, state).await?;
+                self.is_vacant(sent.address, item, ProviderKind::Service, state).await?;
             }
         }
         identities
@@ -359,6 +368,6 @@ impl Engine<'_> {
         sent.desired = sent.placeholders.stored(&sent.body);
         // The record does not tell what the list has in AWS, neither now nor if the update fails.
         state.add_changed_by_hand([embedded.list]);
-        self.change(vec![put(sent.logical_id, state.clone())]).await.map(drop)
+        self.change(vec![put(sent.address, state.clone())]).await.map(drop)
     }
 }

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::engine::{Engine, Locked, RecordedResource, concerned, finish};
 use super::host::Pending;
+use crate::address::ResourceAddress;
 use crate::error::{DIAGNOSIS, Result};
+use crate::name::{PhysicalId, ResourceType};
 use crate::plan;
 use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
@@ -54,7 +56,7 @@ impl Engine<'_> {
             ProviderCall {
                 operation: request.operation,
                 type_name: &request.type_name,
-                identifier: request.identifier.as_deref().unwrap_or_default(),
+                identifier: request.identifier.as_ref().unwrap_or(PhysicalId::unknown()),
                 body: &request.placeholders.node(&request.body),
                 state,
             },
@@ -121,8 +123,8 @@ impl Engine<'_> {
 
     /// Recovers the calls that an earlier invocation or run left open for a logical id. With `may_fail`, it
     /// fails if one of them has failed for good.
-    pub(super) async fn recover_calls(&self, logical_id: &str, may_fail: bool) -> Result<End> {
-        let is_own = |intent: &Intent| intent.logical_id == logical_id;
+    pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
+        let is_own = |intent: &Intent| intent.address == address;
         let identities = self
             .open
             .borrow()
@@ -166,7 +168,7 @@ impl Engine<'_> {
     fn touched(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
         let states =
             intent.then.iter().filter_map(Change::resource).flat_map(|(id, state)| concerned(id, state));
-        states.chain(self.identities_of(&intent.logical_id)).collect()
+        states.chain(self.identities_of(&intent.address)).collect()
     }
 
     async fn recover_calls_where(&self, is_meant: &dyn Fn(&Intent) -> bool, may_fail: bool) -> Result<End> {
@@ -202,8 +204,8 @@ impl Engine<'_> {
             Change::Forget(pending) => Some(pending.state.clone()),
             _ => None,
         });
-        let state = named.or_else(|| self.resource(&intent.logical_id));
-        state.filter(|state| intent.part.is_empty() && state.resource_type() == intent.type_name)
+        let state = named.or_else(|| self.resource(&intent.address));
+        state.filter(|state| intent.part.is_empty() && state.type_name() == intent.type_name)
     }
 
     async fn drive(&self, machine: impl Machine<Output = End>, mut running: Running) -> Result<End> {
@@ -278,13 +280,15 @@ impl Engine<'_> {
             }
             Effect::Discard(left) => {
                 let end =
-                    Box::pin(self.discard(&RecordedResource::pending(&left.logical_id, &left.state))).await?;
+                    Box::pin(self.discard(&RecordedResource::pending(left.address(), &left.state))).await?;
                 return Ok(Reply::Is(end.is_some()));
             }
             Effect::Append(entries) => self.store(entries, running).await?,
             Effect::Pause { duration, jitter } => self.pause(duration, jitter).await,
             Effect::WaitForTurn { type_name } => self.host.wait_for_turn(running.provider, &type_name).await,
-            Effect::Warn { logical_id, error, .. } => self.log.warn(&logical_id, error.message().to_owned()),
+            Effect::Warn { address: logical_id, error, .. } => {
+                self.log.warn(&logical_id, error.message().to_owned())
+            }
             _ => return Err(out_of_step()),
         }
         Ok(Reply::Done)
@@ -293,7 +297,7 @@ impl Engine<'_> {
     /// Sends a call. If a service refuses to repeat a create whose identifier only the lost response had, this looks
     /// for what the first try has made.
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
-        let Intent { logical_id, operation, type_name, identifier, .. } = call.intent;
+        let Intent { address: logical_id, operation, type_name, identifier, .. } = call.intent;
         let is_nameless = call.again
             && !provider.has_client_tokens()
             && *operation == Operation::Create
@@ -364,16 +368,20 @@ impl Engine<'_> {
     pub(super) async fn read(
         &self,
         state: &ResourceState,
-        type_name: &str,
-        identifier: &str,
+        type_name: &ResourceType,
+        identifier: &PhysicalId,
     ) -> Result<Option<Value>> {
         let provider = self.host.provider(choose(Subject::Existing(state)));
         self.ask(|| provider.read(Address { type_name, identifier, state: Some(state), call: None })).await
     }
 
     /// Reads a resource on record, and masks its secrets. Returns `None` if it does not exist.
-    pub(super) async fn live_model(&self, state: &ResourceState, identifier: &str) -> Result<Option<Value>> {
+    pub(super) async fn live_model(
+        &self,
+        state: &ResourceState,
+        identifier: &PhysicalId,
+    ) -> Result<Option<Value>> {
         self.host.recognize_secrets(state).await;
-        self.read(state, state.resource_type(), identifier).await
+        self.read(state, state.type_name(), identifier).await
     }
 }

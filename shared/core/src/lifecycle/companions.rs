@@ -3,6 +3,7 @@
 
 use super::engine::{Engine, RecordedResource};
 use super::host::Reach;
+use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::plan::companions::{deleted_target, on_delete, works_on};
 use crate::plan::ownership::Ownership;
@@ -26,7 +27,7 @@ impl Engine<'_> {
 
     /// Whether this stack or another one has a resource on record, and is not about to delete it.
     async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
-        for physical in self.physical_resources(&resource.logical_id, &resource.state) {
+        for physical in self.physical_resources(&resource.address, &resource.state) {
             if self.other_users(&physical.identity, resource).iter().any(|user| !self.is_doomed(user))
                 || self.other_owner(&physical.identity, Reach::Estate).await?.is_some()
             {
@@ -40,14 +41,16 @@ impl Engine<'_> {
     pub(super) async fn would_empty_what_stays(&self, companion: &RecordedResource) -> Result<bool> {
         let state = &companion.state;
         if let Some(target) = deleted_target(state) {
-            let has_successor = self.record().resources().any(|(id, other)| {
+            let has_successor = self.record().resource_states().any(|(id, other)| {
                 let other = RecordedResource::live(id, other);
                 works_on(&other.state, &target) && !other.is(companion) && !self.is_doomed(&other)
             });
             // After a failed create, nobody knows whether the resource has existed before.
             return Ok(companion.remnant().is_some()
                 || has_successor
-                || self.is_kept_by_a_stack(&RecordedResource::live("", &target)).await?);
+                || self
+                    .is_kept_by_a_stack(&RecordedResource::live(ResourceAddress::detached(), &target))
+                    .await?);
         }
         if on_delete(state) != OnDelete::EmptiesForDelete {
             return Ok(false);
@@ -55,7 +58,7 @@ impl Engine<'_> {
         let target =
             self.to_delete.borrow().iter().find(|recorded| works_on(state, &recorded.state)).cloned();
         let Some(target) = target else { return Ok(true) };
-        for physical in self.physical_resources(&target.logical_id, &target.state) {
+        for physical in self.physical_resources(&target.address, &target.state) {
             let is_shared = !self.other_users(&physical.identity, &target).is_empty();
             if is_shared || matches!(self.ownership(&target, &physical).await?, Ownership::Foreign(_)) {
                 return Ok(true);

@@ -5,9 +5,11 @@ use serde_json::{Value, json};
 use super::apply::Deploy;
 use super::engine::{Engine, RecordedResource, finish, put};
 use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::json::strings;
+use crate::name::{PhysicalId, ResourceType};
 use crate::plan::identity::{self, Described, ResourceIdentity};
 use crate::plan::ownership::{can_be_marked, has_generated_id};
 use crate::plan::{self, Step};
@@ -18,7 +20,6 @@ use crate::references::extract::digest;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
-use crate::state::tree::parts;
 use crate::state::{Change, DeletionPolicy, Origin, ResourceState};
 
 /// The name that a resource gets if its template has none.
@@ -40,7 +41,7 @@ pub(super) fn superseded(target: &Target<'_>, old: &ResourceState) -> Change {
     };
     // From now on, the policy for replacements is the one that counts.
     state.set_deletion_policy(Some(policy));
-    Change::Later(pending(target.logical_id, &state))
+    Change::Later(pending(target.address, &state))
 }
 
 impl Deploy<'_> {
@@ -57,31 +58,31 @@ impl Deploy<'_> {
         // had another one there.
         let is_displaced = |state: &ResourceState| {
             state.destination().is_some()
-                && self.restoration.is_some_and(|restoration| !restoration.has(target.logical_id, state))
+                && self.restoration.is_some_and(|restoration| !restoration.has(target.address, state))
         };
-        Box::pin(engine.check_departures(target.logical_id, &is_displaced)).await?;
+        Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
         let is_outdated = |state: &ResourceState| {
             step.is_forced()
                 || self.is_outdated(target, state)
                 || is_displaced(state)
-                || self.plan.spared_leftovers.has(target.logical_id, state)
+                || self.plan.spared_leftovers.has(target.address, state)
         };
         if let Some(earlier) = engine.revivable(target, &is_outdated).await? {
             return engine.take_back(target, earlier, old).await;
         }
 
-        let steps = self.plan.steps().filter(|step| step.logical_id == target.logical_id);
+        let steps = self.plan.steps().filter(|step| step.address == target.address);
         let planned = steps.filter_map(|step| step.before.clone());
         // The remnant of a part has another type, and was never the resource of this logical id.
         let counts = |recorded: &RecordedResource| {
-            recorded.remnant().is_none() || recorded.state.resource_type() == target.type_name()
+            recorded.remnant().is_none() || recorded.state.type_name() == target.type_name()
         };
         let recorded =
-            engine.resources_of(target.logical_id).into_iter().filter(counts).map(|recorded| recorded.state);
+            engine.resources_of(target.address).into_iter().filter(counts).map(|recorded| recorded.state);
         // The plan counts too, because an old resource that was deleted first is no longer on record.
         let generation = recorded.chain(planned).map(|state| state.generation() + 1).max().unwrap_or(0);
-        let (path, logical_id) = parts(target.logical_id);
-        let stack = self.tree.stack(path)?;
+        let (path, logical_id) = target.address.parts();
+        let stack = self.tree.stack(&path)?;
         let seed = NameSeed {
             account: &engine.settings.routing.account,
             region: &stack.key.region,
@@ -91,13 +92,13 @@ impl Deploy<'_> {
             generation,
         };
         let deleted =
-            step.before.as_ref().filter(|state| old.is_none() && state.resource_type() == target.type_name());
+            step.before.as_ref().filter(|state| old.is_none() && state.type_name() == target.type_name());
         let former = deleted.and_then(ResourceState::generated_name).or_else(|| {
             if generation != 0 {
                 return None;
             }
             let deploy = engine.record().deploy()?;
-            deploy.former_names.get(target.logical_id)?.get(target.type_name()).and_then(json::scalar)
+            deploy.former_names.get(target.address)?.get(target.type_name().as_str()).and_then(json::scalar)
         });
         let name = schema::physical_name(&target.schema, &seed, &target.desired)
             .map(|(_, new)| former.map_or(Name::New(new), Name::Former));
@@ -111,7 +112,7 @@ impl Deploy<'_> {
         self.note_sources(target, &mut state);
         engine.outrank_deployments(&mut state);
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
-            state.set_physical_id(&physical_id);
+            state.set_physical_id(PhysicalId::borrowed(&physical_id));
         }
 
         let refusal = match engine.create(target, state, name, later).await {
@@ -160,11 +161,11 @@ impl Engine<'_> {
             let (Name::New(text) | Name::Former(text)) = &name;
             request.body[&naming.property] = json!(text);
             if let Name::New(text) = name {
-                request.unused_name = Some(text.clone());
-                new_ids.push(text);
+                request.unused_name = Some(text.clone().into());
+                new_ids.push(text.into());
             }
         }
-        request.then = [vec![put(target.logical_id, state.clone())], later].concat();
+        request.then = [vec![put(target.address, state.clone())], later].concat();
         self.send_create(request, &new_ids, &state).await
     }
 
@@ -173,7 +174,7 @@ impl Engine<'_> {
     pub(super) async fn send_create(
         &self,
         mut request: Request,
-        new_ids: &[String],
+        new_ids: &[PhysicalId],
         state: &ResourceState,
     ) -> Result<End> {
         let provider = self.provider_for(&request, None);
@@ -186,8 +187,9 @@ impl Engine<'_> {
             // A name that contains an id from this run cannot have existed before, which saves the existence
             // check.
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
-            if is_new || self.is_vacant(&request.logical_id, &wanted, provider, state).await? {
-                request.unused_name = Some(wanted.identifier.clone().unwrap_or_default());
+            if is_new || self.is_vacant(&request.address, &wanted, provider, state).await? {
+                request.unused_name =
+                    Some(wanted.identifier.as_ref().unwrap_or(PhysicalId::unknown()).clone());
             }
             request.identifier = wanted.identifier;
         }
@@ -210,8 +212,8 @@ impl Engine<'_> {
     /// Deletes the remnants of failed creates that may have the name which a create needs.
     async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
         let is_in_the_way = |left: &RecordedResource| match wanted {
-            Some(wanted) => identity::identities(&left.logical_id, &left.state).contains(&wanted.identity),
-            None => left.logical_id == request.logical_id && left.state.resource_type() == request.type_name,
+            Some(wanted) => identity::identities(&left.address, &left.state).contains(&wanted.identity),
+            None => left.address == request.address && left.state.type_name() == request.type_name,
         };
         let mut remnants = self.waiting();
         remnants
@@ -220,7 +222,7 @@ impl Engine<'_> {
         for left in remnants {
             match self.throw_away(&left).await {
                 Err(error)
-                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&left.logical_id) =>
+                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&left.address) =>
                 {
                     // Without a name in common, it can wait for the clean-up.
                     if wanted.is_some() {
@@ -235,7 +237,7 @@ impl Engine<'_> {
 
     /// Returns the generated ids of those dependencies of a resource that an earlier run has created, if the stack has never
     /// been deployed. Nobody else knows them.
-    fn unpublished_ids(&self, state: &ResourceState) -> Vec<String> {
+    fn unpublished_ids(&self, state: &ResourceState) -> Vec<PhysicalId> {
         let record = self.record();
         let is_unpublished = |parent: &&ResourceState| {
             matches!(parent.origin(), Some(Origin::Create { .. }))
@@ -245,15 +247,15 @@ impl Engine<'_> {
         if !record.is_new() {
             return Vec::new();
         }
-        let parents = state.dependency_ids().filter_map(|id| record.view(id));
-        parents.filter(is_unpublished).map(|parent| parent.physical_id().to_owned()).collect()
+        let parents = state.depends_on().filter_map(|id| record.view(id));
+        parents.filter(is_unpublished).map(|parent| parent.id().to_owned()).collect()
     }
 
     /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or
     /// collide with it.
     pub(super) async fn is_vacant(
         &self,
-        logical_id: &str,
+        address: &ResourceAddress,
         wanted: &Described,
         provider: ProviderKind,
         state: &ResourceState,
@@ -266,7 +268,7 @@ impl Engine<'_> {
         }
         // Two stacks could both find nothing, and no mark would tell later who owns the resource.
         if (overwrites || !can_be_marked(&schema)) && !self.host.claim(identity, overwrites).await? {
-            return Err(self.taken(logical_id, identity, "another stack is creating it"));
+            return Err(self.taken(address, identity, "another stack is creating it"));
         }
         let exists = if overwrites {
             self.find_existing(type_name, properties).await?.is_some()
@@ -281,18 +283,29 @@ impl Engine<'_> {
         };
         // A setting of an account or of another resource can always be read. Only its handler knows whether it is taken.
         if exists && (overwrites || schema.name.is_some()) {
-            return Err(self.taken(logical_id, identity, "it already exists"));
+            return Err(self.taken(address, identity, "it already exists"));
         }
         Ok(!exists)
     }
 
     /// Returns the identifier of what a create would overwrite.
-    pub(super) async fn find_existing(&self, type_name: &str, properties: &Value) -> Result<Option<String>> {
+    pub(super) async fn find_existing(
+        &self,
+        type_name: &ResourceType,
+        properties: &Value,
+    ) -> Result<Option<PhysicalId>> {
         self.ask(|| self.host.provider(ProviderKind::Service).find_existing(type_name, properties)).await
     }
 
-    fn taken(&self, logical_id: &str, identity: &ResourceIdentity, why: &str) -> Error {
+    fn taken(&self, address: &ResourceAddress, identity: &ResourceIdentity, why: &str) -> Error {
         let message = format!("`{}` is taken: {why}", identity.name);
-        failed_call(self.key(), Operation::Create, logical_id, &identity.kind, "AlreadyExists", &message)
+        failed_call(
+            self.key(),
+            Operation::Create,
+            address,
+            ResourceType::borrowed(&identity.kind),
+            "AlreadyExists",
+            &message,
+        )
     }
 }

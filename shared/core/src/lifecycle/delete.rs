@@ -7,6 +7,7 @@ use super::engine::{Engine, RecordedResource, concerned, finish};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::plan::identity::PhysicalResource;
 use crate::plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
@@ -17,17 +18,14 @@ use crate::run::steps::apply::{Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
-use crate::state::tree::{NESTED, is_inside};
+use crate::state::tree::NESTED;
 use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
 
 impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
     pub fn to_delete(step: &Step) -> Option<Self> {
-        Some(Self {
-            is_pending: step.id != step.logical_id,
-            ..Self::live(&step.logical_id, step.before.as_ref()?)
-        })
+        Some(Self { is_pending: step.id != step.address, ..Self::live(&step.address, step.before.as_ref()?) })
     }
 
     /// Returns what is known of a resource that no deploy has ever put to use.
@@ -39,11 +37,11 @@ impl RecordedResource {
 impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
-        let id = step.logical_id.as_str();
+        let address = &step.address;
         let Some(planned) = RecordedResource::to_delete(step) else { return Ok(StepEnd::Unchanged) };
 
-        finish!(self.recover_calls(id, true).await?);
-        let Some(_locked) = self.take(&concerned(id, &planned.state)).await? else {
+        finish!(self.recover_calls(address, true).await?);
+        let Some(_locked) = self.take(&concerned(address, &planned.state)).await? else {
             return Ok(StepEnd::Unfinished);
         };
 
@@ -65,7 +63,7 @@ impl Engine<'_> {
             plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
             plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
             // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
-            _ if planned.state.resource_type() == NESTED && self.has_resources_inside(id) => {
+            _ if planned.state.type_name() == NESTED && self.has_resources_inside(address) => {
                 Ok(StepEnd::Unchanged)
             }
             _ => self.dispose(&recorded, step.policy.unwrap_or(DeletionPolicy::Retain)).await,
@@ -73,9 +71,9 @@ impl Engine<'_> {
     }
 
     /// Whether anything of a nested stack is on record.
-    pub(super) fn has_resources_inside(&self, path: &str) -> bool {
-        self.record().ids().any(|id| is_inside(id, path))
-            || self.waiting().iter().any(|recorded| is_inside(&recorded.logical_id, path))
+    pub(super) fn has_resources_inside(&self, nested_stack: &ResourceAddress) -> bool {
+        self.record().addresses().any(|id| id.is_inside(nested_stack))
+            || self.waiting().iter().any(|recorded| recorded.address.is_inside(nested_stack))
     }
 
     /// Deletes what a failed create has left. Returns `None` if AWS refuses that. It then stays on record for a later clean-up.
@@ -85,8 +83,8 @@ impl Engine<'_> {
             Err(error) if is_raised(&error) => return Err(error),
             Err(error) => error,
         };
-        self.host.log_failure(&left.logical_id, &error);
-        self.log.warn(&left.logical_id, error.message().to_owned());
+        self.host.log_failure(&left.address, &error);
+        self.log.warn(&left.address, error.message().to_owned());
 
         let Some(mut left) = self.current(left) else { return Ok(None) };
         if !choose(Subject::Existing(&left.state)).is_opaque() {
@@ -105,7 +103,7 @@ impl Engine<'_> {
     /// It then stays on record as retained, so that the result names it even if this invocation dies.
     pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {
         let mut left = left.clone();
-        let physical = self.physical_resources(&left.logical_id, &left.state).pop();
+        let physical = self.physical_resources(&left.address, &left.state).pop();
 
         if let Some(physical) = physical
             && left.remnant() == Some(Remnant::Unproven)
@@ -126,7 +124,7 @@ impl Engine<'_> {
 
     pub(super) fn warn_that_it_stays(
         &self,
-        RecordedResource { logical_id, .. }: &RecordedResource,
+        RecordedResource { address: logical_id, .. }: &RecordedResource,
         PhysicalResource { type_name, identifier, .. }: &PhysicalResource,
         why: &str,
     ) {
@@ -142,10 +140,10 @@ impl Engine<'_> {
         policy: DeletionPolicy,
     ) -> Result<StepEnd> {
         let mut recorded = recorded.clone();
-        let is_deleted = plan::is_deleting(policy, recorded.state.resource_type());
+        let is_deleted = plan::is_deleting(policy, recorded.state.type_name());
 
         if is_deleted {
-            finish!(Box::pin(self.hand_stage_over(&recorded.logical_id, &recorded.state, None)).await?);
+            finish!(Box::pin(self.hand_stage_over(&recorded.address, &recorded.state, None)).await?);
             finish!(Box::pin(self.take_out_of_stack(&recorded.state)).await?);
 
             if let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await? {
@@ -160,13 +158,13 @@ impl Engine<'_> {
             }
         }
 
-        let mut physical_resources = self.physical_resources(&recorded.logical_id, &recorded.state);
+        let mut physical_resources = self.physical_resources(&recorded.address, &recorded.state);
         // Shared parts go first, so that the last part says what the step has done, also if it takes several
         // invocations.
         physical_resources
             .sort_by_cached_key(|physical| self.other_users(&physical.identity, &recorded).is_empty());
 
-        let last = if recorded.state.resource_type() == NESTED { None } else { physical_resources.pop() };
+        let last = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
         let Some(last) = last else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
             return Ok(self.change(recorded.leaves()).await?.did(work));
@@ -176,7 +174,7 @@ impl Engine<'_> {
         // go on with the rest.
         for physical in physical_resources {
             let mut rest = recorded.state.clone();
-            if schema::is_expanded(rest.resource_type()) {
+            if schema::is_expanded(rest.type_name()) {
                 rest.remove_part(&physical.identifier, &physical.type_name);
                 rest.set_incomplete(true);
             }
@@ -197,7 +195,7 @@ impl Engine<'_> {
         policy: DeletionPolicy,
         then: Vec<Change>,
     ) -> Result<StepEnd> {
-        let RecordedResource { logical_id, state, .. } = recorded;
+        let RecordedResource { address: logical_id, state, .. } = recorded;
 
         let mut request = Request::new(Operation::Delete, logical_id, &physical.type_name, then);
         request.identifier = Some(physical.identifier.clone());
@@ -213,7 +211,7 @@ impl Engine<'_> {
             return Ok(Box::pin(self.hand_over(recorded, physical, request)).await?.did(Work::Note));
         }
 
-        if !plan::is_deleting(policy, state.resource_type()) {
+        if !plan::is_deleting(policy, state.type_name()) {
             if state.is_incomplete() {
                 // The physical id of the resource state may not name this part.
                 self.warn_that_it_stays(recorded, physical, "its policy retains it");
@@ -295,14 +293,14 @@ impl Engine<'_> {
         state: &ResourceState,
         physical: &PhysicalResource,
     ) -> Result<Ownership> {
-        let is_parent = |id: &str| {
-            self.resources_of(id).iter().any(|recorded| physical.identity.belongs_to(&recorded.state))
+        let is_parent = |address: &ResourceAddress| {
+            self.resources_of(address).iter().any(|recorded| physical.identity.belongs_to(&recorded.state))
         };
 
         // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
         let is_setting_outside = physical.identity.is_attachment()
             && services::has_existence_check(&physical.type_name)
-            && !state.dependency_ids().any(is_parent);
+            && !state.depends_on().any(is_parent);
         let reach = if is_setting_outside || state.is_doubtful() { Reach::Estate } else { Reach::Run };
 
         match self.other_owner(&physical.identity, reach).await? {
@@ -327,13 +325,13 @@ impl Engine<'_> {
 
         let body = delete_options(state, takes_snapshot);
         let direct = |operation: Operation, body: Value| Request {
-            identifier: Some(state.physical_id().to_owned()),
+            identifier: Some(state.id().to_owned()),
             body,
-            ..Request::new(operation, &request.logical_id, state.resource_type(), Vec::new())
+            ..Request::new(operation, &request.address, state.type_name(), Vec::new())
         };
 
         if body.is_object()
-            && let Some(patch) = deletes::preparation(state.resource_type(), state.properties())
+            && let Some(patch) = deletes::preparation(state.type_name(), state.properties())
         {
             match self.call(direct(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.
@@ -348,7 +346,7 @@ impl Engine<'_> {
             return self.call(request, Some(state)).await;
         }
 
-        let is_whole = request.type_name == state.resource_type();
+        let is_whole = request.type_name == state.type_name();
         self.call(Request { body, ..request }, is_whole.then_some(state)).await
     }
 }

@@ -13,6 +13,7 @@ use super::engine::{Engine, finish};
 use super::offers::Offers;
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::plan::{Plan, Step};
 use crate::protocol::call::End;
@@ -53,7 +54,7 @@ impl Engine<'_> {
         &self,
         tree: &StackTree<'_>,
         plan: &Plan,
-        ready: &BTreeSet<String>,
+        ready: &BTreeSet<ResourceAddress>,
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         let steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
@@ -61,8 +62,8 @@ impl Engine<'_> {
         let deploy = Deploy::new(self, tree, plan, options)?;
         finish!(self.wait_for_imports(&plan.imports).await?);
         let offers = Offers::begin(&deploy).await?;
-        let create = async |id: &str| {
-            let step = plan.step(id)?;
+        let create = async |address: &ResourceAddress| {
+            let step = plan.step(address)?;
             if !deploy.has_final_values(step).await {
                 return Ok(StepEnd::Postponed);
             }
@@ -70,7 +71,7 @@ impl Engine<'_> {
                 Ok(end) => offers.after(step, end).await.map(|()| end),
                 Err(error) if is_raised(&error) => Err(error),
                 Err(error) => {
-                    self.note_early_failure(id, &error);
+                    self.note_early_failure(address, &error);
                     Ok(StepEnd::Postponed)
                 }
             }
@@ -81,24 +82,23 @@ impl Engine<'_> {
         Ok(if self.is_late() { end } else { End::Done })
     }
 
-    pub(super) fn note_early_failure(&self, logical_id: &str, error: &Error) {
+    pub(super) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
         let warning =
             format!("an early create is tried again after the stacks before it: {}", error.message());
-        self.log.warn(logical_id, warning);
+        self.log.warn(address, warning);
     }
 }
 
 impl Deploy<'_> {
     /// Whether no producer can change what a resource is given. One could write any parameter, and any secret of another stack.
     async fn has_final_values(&self, step: &Step) -> bool {
-        let Ok(properties) = self.evaluate(|known| self.tree.properties(&step.logical_id, known)).await
-        else {
+        let Ok(properties) = self.evaluate(|known| self.tree.properties(&step.address, known)).await else {
             return false;
         };
         let dependencies: Vec<_> = step.needs.iter().filter_map(|id| self.engine.resource(id)).collect();
         let is_own = |token: &str| {
             let id = token.trim_start_matches("{{resolve:secretsmanager:");
-            id.starts_with("arn:") && dependencies.iter().any(|state| id.starts_with(state.physical_id()))
+            id.starts_with("arn:") && dependencies.iter().any(|state| id.starts_with(state.id().as_str()))
         };
         properties.unknown().is_none()
             && properties.secrets().iter().all(|secret| is_own(&secret.token))
@@ -106,10 +106,10 @@ impl Deploy<'_> {
     }
 
     /// Whether a call is open that was made before the turn of the stack.
-    pub(super) fn has_early_call(&self, logical_id: &str) -> bool {
-        let Some(turn) = self.plan.early_until else { return false };
+    pub(super) fn has_early_call(&self, address: &ResourceAddress) -> bool {
+        let Some(turn) = self.plan.turn_started_at else { return false };
         let open = self.engine.open.borrow();
-        open.iter().any(|open| open.intent.logical_id == logical_id && open.intent.at < turn)
+        open.iter().any(|open| open.intent.address == address && open.intent.at < turn)
     }
 
     /// Whether a create has certainly failed.

@@ -11,8 +11,9 @@ use futures::lock::{Mutex, OwnedMutexGuard};
 use super::early::Interrupt;
 use super::host::{Host, Reach};
 use super::step_log::StepLog;
+use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey};
 use crate::plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
@@ -46,16 +47,16 @@ pub struct Engine<'h> {
     /// When this run has last changed a role or policy.
     pub(super) permissions_changed: Cell<Timestamp>,
     /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
-    pub(super) usable: RefCell<Option<UnboundedSender<String>>>,
+    pub(super) usable: RefCell<Option<UnboundedSender<ResourceAddress>>>,
     /// The steps for which a failed apply does not wait, because its rollback can begin without them.
-    pub(super) dispensable: RefCell<BTreeSet<String>>,
+    pub(super) dispensable: RefCell<BTreeSet<ResourceAddress>>,
     /// The errors of the patches that Cloud Control has refused and that a temporary stack gets next, by logical id.
-    pub(super) refused_patches: RefCell<BTreeMap<String, Error>>,
+    pub(super) refused_patches: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
     /// The logical ids whose states stand or stood for each physical resource. It is made when it is first
     /// needed.
-    index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<String>>>>,
+    index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>>>,
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
     /// The physical resources of other stacks, as far as they were needed.
     elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
@@ -64,61 +65,61 @@ pub struct Engine<'h> {
 /// A resource state of the record, or one that waits for its delete.
 #[derive(Clone, Debug)]
 pub(super) struct RecordedResource {
-    pub logical_id: String,
+    pub address: ResourceAddress,
     pub state: ResourceState,
     pub is_pending: bool,
 }
 
 impl RecordedResource {
-    pub fn live(logical_id: &str, state: &ResourceState) -> Self {
-        Self { logical_id: logical_id.to_owned(), state: state.clone(), is_pending: false }
+    pub fn live(address: &ResourceAddress, state: &ResourceState) -> Self {
+        Self { address: address.to_owned(), state: state.clone(), is_pending: false }
     }
 
-    pub fn pending(logical_id: &str, state: &ResourceState) -> Self {
-        Self { is_pending: true, ..Self::live(logical_id, state) }
+    pub fn pending(address: &ResourceAddress, state: &ResourceState) -> Self {
+        Self { is_pending: true, ..Self::live(address, state) }
     }
 
     pub fn is(&self, other: &Self) -> bool {
-        (&self.logical_id, self.is_pending) == (&other.logical_id, other.is_pending)
+        (&self.address, self.is_pending) == (&other.address, other.is_pending)
             && self.state.is_same_resource(&other.state)
     }
 
     /// Returns the changes that put another version of the resource state in its place.
     pub fn becomes(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
-            [self.leaves(), vec![Change::Later(pending(&self.logical_id, &state))]].concat()
+            [self.leaves(), vec![Change::Later(pending(&self.address, &state))]].concat()
         } else {
-            vec![put(&self.logical_id, state)]
+            vec![put(&self.address, state)]
         }
     }
 
     /// Returns the changes that take the resource state off the record.
     pub fn leaves(&self) -> Vec<Change> {
-        let logical_id = self.logical_id.clone();
+        let address = self.address.clone();
         vec![if self.is_pending {
-            Change::Forget(pending(&logical_id, &self.state))
+            Change::Forget(pending(&address, &self.state))
         } else {
-            Change::Remove { logical_id }
+            Change::Remove { address }
         }]
     }
 }
 
-pub(super) fn put(logical_id: &str, state: ResourceState) -> Change {
-    Change::Put { logical_id: logical_id.to_owned(), state }
+pub(super) fn put(address: &ResourceAddress, state: ResourceState) -> Change {
+    Change::Put { address: address.to_owned(), state }
 }
 
 /// Returns the resource states of a record and its pending deletes.
 pub(super) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
-    let live = record.resources().map(|(id, state)| RecordedResource::live(id, state));
-    live.chain(record.pending_states().map(|(id, state)| RecordedResource::pending(id, state))).collect()
+    let live = record.resource_states().map(|(id, state)| RecordedResource::live(id, state));
+    live.chain(record.pending_resources().map(|(id, state)| RecordedResource::pending(id, state))).collect()
 }
 
 /// Returns the physical resources that a resource state has, or is about to have.
-pub(super) fn concerned(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
-    let described = identity::described(state.resource_type(), state.properties());
+pub(super) fn concerned(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
+    let described = identity::described(state.type_name(), state.properties());
     let mut identities: BTreeSet<_> = described.into_iter().map(|physical| physical.identity).collect();
-    if !state.physical_id().is_empty() {
-        identities.extend(identity::identities(logical_id, state));
+    if !state.id().is_empty() {
+        identities.extend(identity::identities(address, state));
     }
     identities
 }
@@ -157,35 +158,35 @@ impl<'h> Engine<'h> {
         self.host.record().borrow()
     }
 
-    pub(super) fn resource(&self, logical_id: &str) -> Option<ResourceState> {
-        self.record().resource(logical_id)
+    pub(super) fn resource(&self, address: &ResourceAddress) -> Option<ResourceState> {
+        self.record().resource(address)
     }
 
     /// Whether a logical id has a call without an outcome that no step follows at the moment.
-    pub(super) fn has_open_call(&self, logical_id: &str) -> bool {
-        self.open.borrow().iter().any(|open| open.intent.logical_id == logical_id)
+    pub(super) fn has_open_call(&self, address: &ResourceAddress) -> bool {
+        self.open.borrow().iter().any(|open| open.intent.address == address)
     }
 
     /// Returns the pending deletes.
     pub(super) fn waiting(&self) -> Vec<RecordedResource> {
-        self.record().pending_states().map(|(id, state)| RecordedResource::pending(id, state)).collect()
+        self.record().pending_resources().map(|(id, state)| RecordedResource::pending(id, state)).collect()
     }
 
     /// Returns the resource state of a logical id and its pending deletes.
-    pub(super) fn resources_of(&self, logical_id: &str) -> Vec<RecordedResource> {
-        let waiting = self.waiting().into_iter().filter(|recorded| recorded.logical_id == logical_id);
-        let live = self.resource(logical_id).map(|state| RecordedResource::live(logical_id, &state));
+    pub(super) fn resources_of(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
+        let waiting = self.waiting().into_iter().filter(|recorded| recorded.address == address);
+        let live = self.resource(address).map(|state| RecordedResource::live(address, &state));
         live.into_iter().chain(waiting).collect()
     }
 
     /// Returns a resource state as the record has it by now.
     pub(super) fn current(&self, recorded: &RecordedResource) -> Option<RecordedResource> {
-        self.resources_of(&recorded.logical_id).into_iter().find(|other| other.is(recorded))
+        self.resources_of(&recorded.address).into_iter().find(|other| other.is(recorded))
     }
 
     pub(super) fn physical_resources(
         &self,
-        logical_id: &str,
+        address: &ResourceAddress,
         state: &ResourceState,
     ) -> Vec<PhysicalResource> {
         let locate = |physical: PhysicalResource| PhysicalResource {
@@ -196,16 +197,16 @@ impl<'h> Engine<'h> {
             ),
             ..physical
         };
-        identity::physical_resources(logical_id, state).into_iter().map(locate).collect()
+        identity::physical_resources(address, state).into_iter().map(locate).collect()
     }
 
-    /// Returns the identifier of a resource on record.
-    pub(super) fn identifier(&self, state: &ResourceState) -> String {
-        self.physical_resources("", state)
-            .into_iter()
-            .next()
-            .map(|physical| physical.identifier)
-            .unwrap_or_default()
+    /// Returns the identifier with which a provider finds a resource on record.
+    pub(super) fn identifier(&self, state: &ResourceState) -> PhysicalId {
+        let routing = &self.settings.routing;
+        match provider::identifiers(state).first() {
+            Some((_, identifier)) => provider::located(identifier, &routing.account, &routing.region),
+            None => PhysicalId::unknown().clone(),
+        }
     }
 
     /// Whether the time budget is spent, or the work is interrupted. Then no new step starts, and calls that still run are left to
@@ -246,12 +247,12 @@ impl<'h> Engine<'h> {
         Ok(())
     }
 
-    fn index(&self) -> RefMut<'_, HashMap<ResourceIdentity, BTreeSet<String>>> {
+    fn index(&self) -> RefMut<'_, HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>> {
         RefMut::map(self.index.borrow_mut(), |index| {
             index.get_or_insert_with(|| {
                 let mut index = HashMap::new();
                 for recorded in all_recorded(&self.record()) {
-                    note(&mut index, &recorded.logical_id, &recorded.state);
+                    note(&mut index, &recorded.address, &recorded.state);
                 }
                 index
             })
@@ -259,8 +260,8 @@ impl<'h> Engine<'h> {
     }
 
     /// Notes that a resource state may come back on record.
-    pub(super) fn expect(&self, logical_id: &str, state: &ResourceState) {
-        note(&mut self.index(), logical_id, state);
+    pub(super) fn expect(&self, address: &ResourceAddress, state: &ResourceState) {
+        note(&mut self.index(), address, state);
     }
 
     /// Returns the resource states that stand for a physical resource, except `own`. What is only to be
@@ -275,7 +276,7 @@ impl<'h> Engine<'h> {
             !recorded.is(own)
                 && recorded.remnant().is_none()
                 && recorded.state.destination().is_none()
-                && identity::identities(&recorded.logical_id, &recorded.state).contains(identity)
+                && identity::identities(&recorded.address, &recorded.state).contains(identity)
         };
         index.get(identity).into_iter().flatten().flat_map(|id| self.resources_of(id)).filter(holds).collect()
     }
@@ -295,7 +296,7 @@ impl<'h> Engine<'h> {
             let sure = all_recorded(record)
                 .into_iter()
                 .filter(|recorded| !recorded.state.is_doubtful() && recorded.remnant().is_none());
-            let held = sure.flat_map(|recorded| identity::identities(&recorded.logical_id, &recorded.state));
+            let held = sure.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
             identities.extend(
                 held.filter(|identity| identity.is_global() || key.region == self.key().region)
                     .map(|identity| (identity, key.clone())),
@@ -320,11 +321,11 @@ impl<'h> Engine<'h> {
 
     /// Returns the physical resources that a step for a logical id may write. An update of a role writes all
     /// of its policies back as it has read them, also those of other resource states.
-    pub(super) fn identities_of(&self, logical_id: &str) -> BTreeSet<ResourceIdentity> {
+    pub(super) fn identities_of(&self, address: &ResourceAddress) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
-        for RecordedResource { state, .. } in self.resources_of(logical_id) {
-            identities.extend(concerned(logical_id, &state));
-            if let Some(embedded) = &facts(state.resource_type()).embedded {
+        for RecordedResource { state, .. } in self.resources_of(address) {
+            identities.extend(concerned(address, &state));
+            if let Some(embedded) = &facts(state.type_name()).embedded {
                 let is_item = |identity: &&ResourceIdentity| {
                     identity.kind == embedded.type_name && identity.belongs_to(&state)
                 };
@@ -335,9 +336,13 @@ impl<'h> Engine<'h> {
     }
 }
 
-fn note(index: &mut HashMap<ResourceIdentity, BTreeSet<String>>, logical_id: &str, state: &ResourceState) {
-    for identity in identity::identities(logical_id, state) {
-        index.entry(identity).or_default().insert(logical_id.to_owned());
+fn note(
+    index: &mut HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>,
+    address: &ResourceAddress,
+    state: &ResourceState,
+) {
+    for identity in identity::identities(address, state) {
+        index.entry(identity).or_default().insert(address.to_owned());
     }
 }
 

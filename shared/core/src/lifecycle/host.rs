@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
+use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, ResourceType};
 use crate::plan::Step;
 use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{End, Request};
@@ -60,7 +61,7 @@ pub trait Host {
     fn check_alarms(&self) -> Pending<'_, Result<()>>;
 
     /// Waits until a provider may get a further call for a type (requirement P7).
-    fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a str) -> Pending<'a, ()>;
+    fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a ResourceType) -> Pending<'a, ()>;
 
     /// Reads the secrets that a call sends, and returns their versions.
     fn read_secrets<'a>(&'a self, request: &'a Request) -> Pending<'a, Result<BTreeMap<String, String>>>;
@@ -89,7 +90,7 @@ pub trait Host {
     /// Returns the attributes of an adopted resource as they go on record.
     fn read_probes<'a>(
         &'a self,
-        logical_id: &'a str,
+        address: &'a ResourceAddress,
         probed: ProbedResource<'a>,
     ) -> Pending<'a, Result<Map<String, Value>>>;
 

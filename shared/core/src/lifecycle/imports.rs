@@ -23,7 +23,7 @@ impl Engine<'_> {
         }
         for (producer, fingerprints) in unsure_resources(imported) {
             let Some(record) = self.host.other_stack(&producer).await? else { continue };
-            for (logical_id, state) in record.resources() {
+            for (logical_id, state) in record.resource_states() {
                 let Some(token) = state.stabilizing() else { continue };
                 if !fingerprints.contains(&fingerprint(state)) {
                     continue;

@@ -23,7 +23,7 @@ impl Engine<'_> {
         if self.is_leaving() {
             return self.abandon(&left, &error).await;
         }
-        self.log.warn(&left.logical_id, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
+        self.log.warn(&left.address, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
         Ok(StepEnd::Postponed)
     }
 
@@ -48,11 +48,11 @@ impl Engine<'_> {
 
     /// Takes a resource off the record whose delete has failed, and names it.
     async fn abandon(&self, left: &RecordedResource, error: &Error) -> Result<StepEnd> {
-        let Some(_locked) = self.take(&concerned(&left.logical_id, &left.state)).await? else {
+        let Some(_locked) = self.take(&concerned(&left.address, &left.state)).await? else {
             return Ok(StepEnd::Unfinished);
         };
 
-        for physical in self.physical_resources(&left.logical_id, &left.state) {
+        for physical in self.physical_resources(&left.address, &left.state) {
             self.warn_that_it_stays(
                 left,
                 &physical,
@@ -64,7 +64,7 @@ impl Engine<'_> {
 
     /// Returns the resource of a step if AWS or a handler has refused to delete it.
     pub(super) fn left_by(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
-        let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.logical_id);
+        let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.address);
         self.current(&RecordedResource::to_delete(step)?).filter(|_| is_refused)
     }
 

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::apply::Deploy;
 use super::engine::{Engine, all_recorded, put};
 use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::plan::masked::{assume_same, name_values, readable_masked_attributes, undecided_pointers};
 use crate::plan::masked_responses::RestoredResponse;
@@ -22,8 +23,8 @@ impl Deploy<'_> {
     /// Fails if a value that may only be masked would replace the resource, or generate a new secret.
     pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
         let engine = self.engine;
-        let Some(mut state) = engine.resource(target.logical_id) else { return Ok(()) };
-        if state.resource_type() != target.type_name()
+        let Some(mut state) = engine.resource(target.address) else { return Ok(()) };
+        if state.type_name() != target.type_name()
             || step.operation == Operation::Adopt
             || step.restores.is_some()
         {
@@ -57,9 +58,7 @@ impl Deploy<'_> {
                     unknown.push(value.pointer);
                 }
                 Comparison::SameToday if value.drops_reference() => {
-                    engine
-                        .log
-                        .warn(target.logical_id, warning_of_assumption(target.logical_id, &value.pointer));
+                    engine.log.warn(target.address, warning_of_assumption(target.address, &value.pointer));
                     same.push(value.pointer);
                 }
                 Comparison::Same | Comparison::SameToday => same.push(value.pointer),
@@ -70,8 +69,8 @@ impl Deploy<'_> {
 
         if !same.is_empty() {
             state.respell(&target.node(), &same, &engine.settings.budget.nonce);
-            engine.change(self.put_with_snapshots(target.logical_id, &state)).await?;
-            engine.read_masked_attributes(target.logical_id).await?;
+            engine.change(self.put_with_snapshots(target.address, &state)).await?;
+            engine.read_masked_attributes(target.address).await?;
         }
 
         if step.operation == Operation::Replace {
@@ -91,16 +90,16 @@ impl Deploy<'_> {
     }
 
     /// Returns the changes that put a respelled state on record, and keep the snapshots of it up to date.
-    fn put_with_snapshots(&self, logical_id: &str, state: &ResourceState) -> Vec<Change> {
+    fn put_with_snapshots(&self, address: &ResourceAddress, state: &ResourceState) -> Vec<Change> {
         let before = self.engine.record();
-        let outdated_before: BTreeSet<&str> = snapshots::outdated(&before).collect();
+        let outdated_before: BTreeSet<&ResourceAddress> = snapshots::outdated(&before).collect();
         let mut after = before.clone();
-        after.put_resource(logical_id, state.clone());
+        after.put_resource(address, state.clone());
 
-        let mut changes = vec![put(logical_id, state.clone())];
+        let mut changes = vec![put(address, state.clone())];
         for id in snapshots::outdated(&after).filter(|id| !outdated_before.contains(id)) {
             let Some(mut snapshot) = after.resource(id) else { continue };
-            let needs = snapshot.dependencies();
+            let needs = snapshot.dependency_list();
             if let Some(capture) = Capture::of(&snapshot, &needs) {
                 capture.note(&mut snapshot, &after, &|id| plan::is_wanted_in(self.tree, id));
                 changes.push(put(id, snapshot));
@@ -113,7 +112,7 @@ impl Deploy<'_> {
 impl Engine<'_> {
     /// Heals the attributes that earlier versions of cdkd have masked by chance, before any step uses one.
     pub(super) async fn heal_attributes(&self, plan: &Plan) -> Result<()> {
-        let ids: Vec<String> = self.record().ids().map(str::to_owned).collect();
+        let ids: Vec<ResourceAddress> = self.record().addresses().cloned().collect();
         for id in ids {
             self.read_masked_attributes(&id).await?;
         }
@@ -123,13 +122,13 @@ impl Engine<'_> {
         Ok(())
     }
 
-    async fn restore_response(&self, logical_id: &str, response: &RestoredResponse) -> Result<()> {
-        let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+    async fn restore_response(&self, address: &ResourceAddress, response: &RestoredResponse) -> Result<()> {
+        let Some(mut state) = self.resource(address) else { return Ok(()) };
         let Some(restored) = response.attributes_of(&state) else { return Ok(()) };
 
         if let Some(attributes) = self.host.conceal_attributes(&state, &restored).await? {
             state.set_own_attributes(attributes);
-            self.change(vec![put(logical_id, state)]).await?;
+            self.change(vec![put(address, state)]).await?;
         }
         Ok(())
     }
@@ -146,12 +145,12 @@ impl Engine<'_> {
         self.host.delete_attribute_store(store).await
     }
 
-    async fn read_masked_attributes(&self, logical_id: &str) -> Result<()> {
-        let names = self.record().view(logical_id).map(readable_masked_attributes).unwrap_or_default();
+    async fn read_masked_attributes(&self, address: &ResourceAddress) -> Result<()> {
+        let names = self.record().view(address).map(readable_masked_attributes).unwrap_or_default();
         if names.is_empty() {
             return Ok(());
         }
-        let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+        let Some(mut state) = self.resource(address) else { return Ok(()) };
         let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(()) };
 
         let mut attributes = state.attributes();
@@ -164,7 +163,7 @@ impl Engine<'_> {
             return Ok(());
         }
         state.set_attributes(attributes);
-        self.change(vec![put(logical_id, state)]).await.map(drop)
+        self.change(vec![put(address, state)]).await.map(drop)
     }
 
     /// Returns the plan with the stored forms that this run has found to mean the same. An undo has no reason to send the earlier ones.
@@ -184,9 +183,9 @@ impl Engine<'_> {
     }
 }
 
-fn warning_of_assumption(logical_id: &str, pointer: &str) -> String {
+fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     format!(
-        "{} of `{logical_id}` counts as unchanged, because an earlier scrub may have put the reference on record in the place of this \
+        "{} of `{address}` counts as unchanged, because an earlier scrub may have put the reference on record in the place of this \
          value; if you have replaced that reference yourself, change the resource once more",
         name_values(&[pointer.to_owned()])
     )
@@ -240,7 +239,7 @@ fn refuse_loss(
         return Ok(());
     }
 
-    let id = target.logical_id;
+    let id = target.address;
     let message = format!(
         "{} of `{id}` ({}) is masked or refers to a secret, and {why}; a change would {loss}",
         name_values(pointers),

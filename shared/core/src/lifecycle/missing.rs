@@ -2,13 +2,13 @@
 
 use super::engine::Engine;
 use super::host::Reach;
+use crate::address::ResourceAddress;
 use crate::error::Error;
 use crate::json;
 use crate::name::RecordKey;
 use crate::plan::restoration::Earlier;
 use crate::plan::{Plan, Step};
 use crate::references::export_state::lock_of;
-use crate::state::tree::parts;
 use crate::state::{Record, ResourceState};
 
 /// How many resources are read at most.
@@ -16,7 +16,7 @@ const MOST_READS: usize = 10;
 
 struct Suspect {
     stack: RecordKey,
-    id: String,
+    id: ResourceAddress,
     state: ResourceState,
 }
 
@@ -28,14 +28,14 @@ impl Engine<'_> {
         let failed = plan
             .applies
             .iter()
-            .find(|step| step.stack == stack && detail("logicalId") == Some(parts(&step.id).1));
+            .find(|step| step.stack == stack && detail("logicalId") == Some(&step.id.logical_id()));
         let Some(step) = failed.filter(|_| detail("awsCode").is_some()) else { return error };
 
         for Suspect { stack, id, state } in self.suspects(plan, step).await.into_iter().take(MOST_READS) {
-            if matches!(self.read(&state, state.resource_type(), &self.identifier(&state)).await, Ok(None)) {
+            if matches!(self.read(&state, state.type_name(), &self.identifier(&state)).await, Ok(None)) {
                 return error.hint(format!(
                     "`{id}` (`{}`) has been deleted outside of cdkd: create it again with `cdkdctl drift {} --revert --region {}`, and then deploy",
-                    state.physical_id(),
+                    state.id(),
                     stack.stack,
                     stack.region
                 ));
@@ -47,15 +47,16 @@ impl Engine<'_> {
     /// Returns the resource of a step, and those of the run's stacks that its properties name.
     async fn suspects(&self, plan: &Plan, step: &Step) -> Vec<Suspect> {
         let is_named = |state: &ResourceState| {
-            let mut names = [state.physical_id()].into_iter().chain(state.arn());
+            let mut names = [state.id().as_str()].into_iter().chain(state.arn());
             names.any(|name| !name.is_empty() && json::strings(&step.desired).any(|text| text.contains(name)))
                 || step.before.as_ref().is_some_and(|own| own.has_same_id(state))
         };
 
         let mut suspects = Vec::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            for (id, state) in
-                record.resources().filter(|(_, state)| key.region == self.key().region && is_named(state))
+            for (id, state) in record
+                .resource_states()
+                .filter(|(_, state)| key.region == self.key().region && is_named(state))
             {
                 if Earlier::Retained(state).can_be_read() && !state.is_doubtful() {
                     suspects.push(Suspect { stack: lock_of(key), id: id.to_owned(), state: state.clone() });

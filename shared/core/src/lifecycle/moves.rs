@@ -2,6 +2,7 @@
 
 use super::engine::{Engine, RecordedResource};
 use super::steps::StepEnd;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, StackName};
 use crate::resource_types::facts;
@@ -13,10 +14,10 @@ impl Engine<'_> {
     /// Takes a resource off the record that has left for another stack. What it was built on here is deleted only afterwards, so
     /// this fails until that stack has recorded what the resource needs.
     pub(super) async fn let_go(&self, left: &RecordedResource, to: &ResourceLocation) -> Result<StepEnd> {
-        let RecordedResource { logical_id, state, .. } = left;
+        let RecordedResource { address: logical_id, state, .. } = left;
         let Some(there) = self.partner(&to.stack).await?.filter(|there| there.owns(state)) else {
-            let type_name = state.resource_type();
-            let id = state.physical_id();
+            let type_name = state.type_name();
+            let id = state.id();
             let warning = format!(
                 "the {type_name} `{id}` of `{logical_id}` is not deleted here, because it was to become `{to}`"
             );
@@ -26,7 +27,7 @@ impl Engine<'_> {
         let is_waiting = |own: &ResourceState| {
             own.has_same_id(state) && own.arrival().is_some_and(|arrival| !arrival.published)
         };
-        if there.resources().any(|(_, own)| is_waiting(own)) {
+        if there.resource_states().any(|(_, own)| is_waiting(own)) {
             let message =
                 format!("`{logical_id}` has moved to `{to}`, and that stack has not been deployed since");
             let hint = format!(
@@ -44,18 +45,17 @@ impl Engine<'_> {
     /// Refuses to create a resource again that has left for another stack. Its data is there.
     pub(super) async fn check_departures(
         &self,
-        logical_id: &str,
+        address: &ResourceAddress,
         is_exempt: &dyn Fn(&ResourceState) -> bool,
     ) -> Result<()> {
-        for RecordedResource { state, .. } in self.resources_of(logical_id) {
+        for RecordedResource { state, .. } in self.resources_of(address) {
             let Some(to) = state.destination() else { continue };
             if is_exempt(&state) {
                 continue;
             }
             if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&state)) {
-                let from =
-                    ResourceLocation { stack: self.key().stack.clone(), logical_id: logical_id.to_owned() };
-                return Err(old_id_in_use(&from, &to).detail("logicalId", logical_id));
+                let from = ResourceLocation::new(&self.key().stack, address);
+                return Err(old_id_in_use(&from, &to).detail("logicalId", address));
             }
         }
         Ok(())
@@ -64,9 +64,9 @@ impl Engine<'_> {
     /// Refuses to delete a resource while its former stack has not let go of it. Resources and exports there may still name it.
     pub(super) async fn check_former_stack(
         &self,
-        RecordedResource { logical_id, state, .. }: &RecordedResource,
+        RecordedResource { address: logical_id, state, .. }: &RecordedResource,
     ) -> Result<()> {
-        let former = if facts(state.resource_type()).is_attachment { None } else { state.former_stack() };
+        let former = if facts(state.type_name()).is_attachment { None } else { state.former_stack() };
         let Some(former) = former else { return Ok(()) };
         if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(state)) {
             let message = format!("`{logical_id}` has come from `{former}`, which may still use it");

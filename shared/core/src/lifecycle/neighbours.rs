@@ -2,6 +2,7 @@
 
 use super::engine::{Engine, finish, put};
 use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::protocol::call::End;
 use crate::resource_types::{companion, facts};
@@ -9,18 +10,22 @@ use crate::state::ResourceState;
 
 impl Engine<'_> {
     /// Notes in the other companions of the same resource that the handler of this one is about to remove their settings too.
-    pub(super) async fn note_shared_setting(&self, id: &str, deleted: &ResourceState) -> Result<()> {
-        let type_name = deleted.resource_type();
+    pub(super) async fn note_shared_setting(
+        &self,
+        address: &ResourceAddress,
+        deleted: &ResourceState,
+    ) -> Result<()> {
+        let type_name = deleted.type_name();
         let Some((setting, companion)) = facts(type_name).shared_setting.zip(companion(type_name)) else {
             return Ok(());
         };
-        let is_doomed = |id: &str| {
-            self.to_delete.borrow().iter().any(|doomed| doomed.logical_id == id && !doomed.is_pending)
+        let is_doomed = |address: &ResourceAddress| {
+            self.to_delete.borrow().iter().any(|doomed| doomed.address == address && !doomed.is_pending)
         };
         let mut changes = Vec::new();
-        for (other, state) in self.record().resources() {
-            let is_neighbour = other != id
-                && state.resource_type() == type_name
+        for (other, state) in self.record().resource_states() {
+            let is_neighbour = other != address
+                && state.type_name() == type_name
                 && companion.has_same_target(state.properties(), deleted.properties());
             // The note would put one back on record that is being deleted at the same time.
             if is_neighbour && !is_doomed(other) {
@@ -38,11 +43,11 @@ impl Engine<'_> {
     /// Writes those settings again, after all deletes.
     pub(super) async fn write_shared_settings(&self) -> Result<End> {
         let has_lost_setting = |state: &ResourceState| {
-            state.changed_by_hand().any(|name| facts(state.resource_type()).shared_setting == Some(name))
+            state.changed_by_hand().any(|name| facts(state.type_name()).shared_setting == Some(name))
         };
-        let ids: Vec<String> = self
+        let ids: Vec<ResourceAddress> = self
             .record()
-            .resources()
+            .resource_states()
             .filter(|(_, state)| has_lost_setting(state))
             .map(|(id, _)| id.to_owned())
             .collect();

@@ -7,14 +7,15 @@ use indexmap::IndexMap;
 
 use super::apply::Deploy;
 use super::steps::StepEnd;
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
+use crate::name::ExportName;
 use crate::plan::Step;
 use crate::plan::provenance::Tracer;
 use crate::references::exports::{self, Published};
 use crate::run::steps::apply::is_raised;
 use crate::run::steps::resolve::outputs_without_values;
 use crate::schedule::reachable;
-use crate::state::tree::is_inside;
 use crate::template::OutputValue;
 
 pub(super) struct Offers<'d> {
@@ -24,9 +25,9 @@ pub(super) struct Offers<'d> {
 }
 
 struct WantedOutput {
-    export_name: Option<String>,
+    export_name: Option<ExportName>,
     /// The resources that it names, and whose steps have not ended.
-    needs: BTreeSet<String>,
+    needs: BTreeSet<ResourceAddress>,
 }
 
 impl<'d> Offers<'d> {
@@ -36,18 +37,18 @@ impl<'d> Offers<'d> {
         let Some(wanted) = deploy.plan.offers.as_ref().filter(|wanted| !wanted.is_empty()) else {
             return Ok(offers);
         };
-        let root = deploy.tree.stack("")?;
+        let root = deploy.tree.stack(&StackPath::ROOT)?;
         let references = root.template.output_references(&root.conditions);
-        for (key, entry) in outputs_without_values(deploy.tree, "")?.entries {
+        for (key, entry) in outputs_without_values(deploy.tree, &StackPath::ROOT)?.entries {
             if !wanted.contains(&key) {
                 continue;
             }
             let named = references.get(entry.output.as_str()).into_iter().flatten();
-            let needs = named.map(|id| (*id).to_owned()).collect();
+            let needs = named.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
             let mut waiting = offers.waiting.borrow_mut();
             let output = waiting.entry(entry.output).or_insert(WantedOutput { export_name: None, needs });
             if entry.export {
-                output.export_name = Some(key);
+                output.export_name = Some(key.into());
             }
         }
         offers.offer().await?;
@@ -58,7 +59,7 @@ impl<'d> Offers<'d> {
     pub async fn after(&self, step: &Step, end: StepEnd) -> Result<()> {
         let has_ended = matches!(end, StepEnd::Did(_) | StepEnd::Unchanged);
         // The step of a distribution ends although its create may still fail.
-        let may_fail = self.deploy.stabilize_later.iter().any(|id| *id == step.id || is_inside(id, &step.id));
+        let may_fail = self.deploy.stabilize_later.iter().any(|id| *id == step.id || id.is_inside(&step.id));
         if !has_ended || may_fail {
             return Ok(());
         }
@@ -71,12 +72,14 @@ impl<'d> Offers<'d> {
     }
 
     /// Returns the early creates that a step has built on before their end. If one is tried again, the step may get another resource.
-    fn unfinished_early_creates(&self, step: &Step) -> impl Iterator<Item = String> {
-        let needs_of =
-            |id: &String| self.deploy.plan.step(id).map(|step| step.needs.clone()).unwrap_or_default();
-        let is_unfinished =
-            |id: &String| self.deploy.engine.resource(id).is_some_and(|state| state.is_unfinished());
-        let needs = if self.deploy.plan.early_until.is_some() { step.needs.clone() } else { Vec::new() };
+    fn unfinished_early_creates(&self, step: &Step) -> impl Iterator<Item = ResourceAddress> {
+        let needs_of = |address: &ResourceAddress| {
+            self.deploy.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
+        };
+        let is_unfinished = |address: &ResourceAddress| {
+            self.deploy.engine.resource(address).is_some_and(|state| state.is_unfinished())
+        };
+        let needs = if self.deploy.plan.turn_started_at.is_some() { step.needs.clone() } else { Vec::new() };
         reachable(needs, needs_of).into_iter().filter(is_unfinished)
     }
 
@@ -87,7 +90,8 @@ impl<'d> Offers<'d> {
         let mut outputs = IndexMap::new();
         for (name, WantedOutput { export_name, .. }) in complete {
             // An output may pass on an import that is not known yet. Any real error comes up at the end of the apply.
-            if let Ok(value) = self.deploy.evaluate(|known| tree.output_value("", &name, known)).await
+            if let Ok(value) =
+                self.deploy.evaluate(|known| tree.output_value(&StackPath::ROOT, &name, known)).await
                 && value.unknown().is_none()
                 && value.secrets().is_empty()
             {
@@ -98,7 +102,8 @@ impl<'d> Offers<'d> {
             return Ok(());
         }
         let listing = exports::listing(&outputs);
-        let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }.origins("", &listing);
+        let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
+            .origins(&StackPath::ROOT, &listing);
         match engine.host.offer(Published { origins, ..exports::publish(&outputs)? }).await {
             Err(error) if !is_raised(&error) => {
                 // The consumers only lose time.

@@ -11,6 +11,7 @@ use super::engine::Engine;
 use super::offers::Offers;
 use super::steps::StepEnd;
 use super::undo::{Rollback, UndoScope, is_slow_create};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::plan::restoration::Restoration;
@@ -22,7 +23,7 @@ use crate::run::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::safeguard::Safeguard;
-use crate::state::tree::{parts, unfinished_resources};
+use crate::state::tree::unfinished_resources;
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{StackTree, exported_resources};
 
@@ -82,7 +83,7 @@ impl Deploy<'_> {
     /// Fails if the macros of the template at a path give another result with the values that are known by now.
     async fn confirm_macros(
         &self,
-        path: &str,
+        path: &StackPath,
         expansion: Option<&Expansion>,
         check: MacroCheck,
     ) -> Result<End> {
@@ -220,13 +221,13 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
-        let needs_by_step = plan::early_needs(&plan.applies, |id| tree.depends_on(id));
+        let needs_by_step = plan::early_needs(&plan.applies, |address| tree.depends_on(address));
 
         // Unless the run waits for everything, some resources may still be stabilizing when it ends.
         let mut stabilize_later = BTreeSet::new();
         if options.wait != Wait::Settled {
             // An importer waits by itself, unless it is a stack of CloudFormation, which reads from the proxy stack.
-            let root = tree.stack("")?;
+            let root = tree.stack(&StackPath::ROOT)?;
             let awaited = if plan.proxy.is_some() {
                 exported_resources(&root.template, &root.conditions)
             } else {
@@ -246,12 +247,12 @@ impl Engine<'_> {
         // Later stacks that start early are offered the values of this one as its resources come into being.
         let offers = Offers::begin(&deploy).await?;
         let expansions = Expansion::kept_in(tree);
-        let apply_step = async |id: &str| {
+        let apply_step = async |address: &ResourceAddress| {
             self.host.check_alarms().await?;
-            let step = plan.step(id)?;
+            let step = plan.step(address)?;
 
-            let (path, _) = parts(&step.logical_id);
-            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await?
+            let (path, _) = step.address.parts();
+            if deploy.confirm_macros(&path, expansions.get(&path), options.macro_check).await?
                 == End::Unfinished
             {
                 return Ok(StepEnd::Unfinished);
@@ -269,7 +270,7 @@ impl Engine<'_> {
 
         for (path, _) in tree.stacks() {
             // A template without steps may have had some if its macros had known the values.
-            if deploy.confirm_macros(path, expansions.get(path), options.macro_check).await?
+            if deploy.confirm_macros(path, expansions.get(&path), options.macro_check).await?
                 == End::Unfinished
             {
                 return Ok(End::Unfinished);

@@ -7,6 +7,7 @@ use super::engine::{Engine, RecordedResource, all_recorded, finish, put};
 use super::host::Reach;
 use super::phases::Worked;
 use super::steps::StepEnd;
+use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::plan::identity::Described;
 use crate::plan::live::compare::compare;
@@ -22,7 +23,7 @@ use crate::references::remains::Address;
 use crate::run::steps::apply::{OtherSteps, PlannedStep, Work, is_raised};
 use crate::schema;
 use crate::services::{self, Operation};
-use crate::state::tree::{NESTED, ancestors};
+use crate::state::tree::NESTED;
 use crate::state::{Change, DeletionPolicy, Origin, Record, ResourceState};
 use crate::value::Node;
 
@@ -31,34 +32,34 @@ pub fn needs_recovery(record: &Record) -> bool {
     !unsure(record).is_empty()
 }
 
-fn unsure(record: &Record) -> BTreeSet<String> {
+fn unsure(record: &Record) -> BTreeSet<ResourceAddress> {
     let is_unsure = |RecordedResource { state, is_pending, .. }: &RecordedResource| {
         state.is_doubtful()
             || !is_pending
-                && (state.stabilizing().is_some() || state.is_unfinished() && state.resource_type() != NESTED)
+                && (state.stabilizing().is_some() || state.is_unfinished() && state.type_name() != NESTED)
     };
-    let ids = all_recorded(record).into_iter().filter(is_unsure).map(|recorded| recorded.logical_id);
+    let ids = all_recorded(record).into_iter().filter(is_unsure).map(|recorded| recorded.address);
     ids.chain(left_by_failed_deploys(record)).collect()
 }
 
 /// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
-fn left_by_failed_deploys(record: &Record) -> BTreeSet<String> {
+fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
     let published = record.deploy().unwrap_or_default().resources;
     // A record of an earlier version of cdkd does not list them.
     if published.is_empty() && record.was_deployed() {
         return BTreeSet::new();
     }
-    let is_retained = |id: &str| {
-        record.view(id).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
+    let is_retained = |address: &ResourceAddress| {
+        record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
     };
-    let is_left = |(id, state): &(&str, &ResourceState)| {
-        !published.contains_key(*id)
+    let is_left = |(address, state): &(&ResourceAddress, &ResourceState)| {
+        !published.contains_key(*address)
             && matches!(state.origin(), Some(Origin::Create { .. }))
             && state.arrival().is_none()
-            && (is_retained(id) || ancestors(id).any(is_retained))
+            && (is_retained(address) || address.ancestors().any(|stack| is_retained(&stack)))
             && Earlier::Retained(state).can_be_read()
     };
-    record.resources().filter(is_left).map(|(id, _)| id.to_owned()).collect()
+    record.resource_states().filter(is_left).map(|(address, _)| address.to_owned()).collect()
 }
 
 impl Engine<'_> {
@@ -70,13 +71,13 @@ impl Engine<'_> {
             operation: Work::Recover,
             physical_id: None,
         };
-        self.log.plan(calls.iter().map(|intent| (intent.logical_id.clone(), planned(intent))));
+        self.log.plan(calls.iter().map(|intent| (intent.address.clone(), planned(intent))));
         for intent in &calls {
             self.drop_if_taken(intent).await?;
         }
         let left = left_by_failed_deploys(&self.record());
         let mut ids = unsure(&self.record());
-        ids.extend(calls.iter().map(|intent| intent.logical_id.clone()));
+        ids.extend(calls.iter().map(|intent| intent.address.clone()));
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
         let end = self.run(OtherSteps::Stop, steps, async |id| {
             finish!(self.recover_calls(id, false).await?);
@@ -85,7 +86,7 @@ impl Engine<'_> {
             };
             self.record_stabilization(id).await?;
             self.confirm_all(id).await?;
-            let has_work = calls.iter().any(|intent| intent.logical_id == id)
+            let has_work = calls.iter().any(|intent| intent.address == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
             if !has_work {
                 if left.contains(id) {
@@ -99,10 +100,10 @@ impl Engine<'_> {
     }
 
     /// Takes a resource off the record if AWS says that it does not exist. Otherwise the record stays as it is, and so does a saved plan.
-    async fn forget_if_gone(&self, id: &str) -> Result<()> {
-        let Some(state) = self.resource(id) else { return Ok(()) };
-        match self.read(&state, state.resource_type(), &self.identifier(&state)).await {
-            Ok(None) => self.change(RecordedResource::live(id, &state).leaves()).await.map(drop),
+    async fn forget_if_gone(&self, address: &ResourceAddress) -> Result<()> {
+        let Some(state) = self.resource(address) else { return Ok(()) };
+        match self.read(&state, state.type_name(), &self.identifier(&state)).await {
+            Ok(None) => self.change(RecordedResource::live(address, &state).leaves()).await.map(drop),
             Err(error) if is_raised(&error) => Err(error),
             _ => Ok(()),
         }
@@ -142,13 +143,13 @@ impl Engine<'_> {
 
     /// [Confirms](Self::confirm) the resource states of a logical id as far as AWS answers. Whoever needs one of the
     /// others asks again.
-    pub(super) async fn confirm_all(&self, logical_id: &str) -> Result<()> {
+    pub(super) async fn confirm_all(&self, address: &ResourceAddress) -> Result<()> {
         // A protected resource that is gone stays on record until its successor has inherited the protection.
         let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
-        for recorded in self.resources_of(logical_id).into_iter().filter(can_leave) {
+        for recorded in self.resources_of(address).into_iter().filter(can_leave) {
             match self.confirm(&recorded).await {
                 Err(error) if is_raised(&error) => return Err(error),
-                Err(error) => self.host.log_failure(logical_id, &error),
+                Err(error) => self.host.log_failure(address, &error),
                 Ok(_) => {}
             }
         }
@@ -162,7 +163,7 @@ impl Engine<'_> {
         if !state.is_doubtful() {
             return Ok(Some(state));
         }
-        for physical in self.physical_resources(&recorded.logical_id, &recorded.state) {
+        for physical in self.physical_resources(&recorded.address, &recorded.state) {
             // A remaining resource may exist although its stack has given it up.
             let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
                 && Address::of(&state).is_none();
@@ -175,7 +176,7 @@ impl Engine<'_> {
             if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
                 continue;
             }
-            if !schema::is_expanded(state.resource_type()) {
+            if !schema::is_expanded(state.type_name()) {
                 return self.change(recorded.leaves()).await.map(|_| None);
             }
             state.remove_part(&physical.identifier, &physical.type_name);
@@ -189,8 +190,8 @@ impl Engine<'_> {
     /// Puts on record what has become of a resource on which AWS still worked when its run ended (requirement
     /// P31). If its create has failed, the resource counts as unfinished, so this run deletes it and creates
     /// it again.
-    async fn record_stabilization(&self, logical_id: &str) -> Result<()> {
-        let Some(mut state) = self.resource(logical_id) else { return Ok(()) };
+    async fn record_stabilization(&self, address: &ResourceAddress) -> Result<()> {
+        let Some(mut state) = self.resource(address) else { return Ok(()) };
         let Some(token) = state.stabilizing() else { return Ok(()) };
         match self.stabilization(token).await? {
             Stabilization::No | Stabilization::Unknown => return Ok(()),
@@ -202,20 +203,20 @@ impl Engine<'_> {
             }
         }
         state.set_stabilizing(None);
-        self.change(vec![put(logical_id, state)]).await.map(drop)
+        self.change(vec![put(address, state)]).await.map(drop)
     }
 
     /// Takes a resource off the record whose create has failed after others could use it (requirement P30),
     /// and deletes it. If AWS refuses that because others still use it, a later clean-up deletes it after
     /// them.
-    pub(super) async fn discard_unfinished(&self, logical_id: &str) -> Result<End> {
-        let Some(mut state) = self.resource(logical_id) else { return Ok(End::Done) };
-        if !state.is_unfinished() || state.resource_type() == NESTED || self.has_open_call(logical_id) {
+    pub(super) async fn discard_unfinished(&self, address: &ResourceAddress) -> Result<End> {
+        let Some(mut state) = self.resource(address) else { return Ok(End::Done) };
+        if !state.is_unfinished() || state.type_name() == NESTED || self.has_open_call(address) {
             return Ok(End::Done);
         }
         Remnant::Proven.note(&mut state);
-        let remove = Change::Remove { logical_id: logical_id.to_owned() };
-        self.change(vec![remove, Change::Later(pending(logical_id, &state))]).await?;
-        Ok(self.discard(&RecordedResource::pending(logical_id, &state)).await?.unwrap_or(End::Done))
+        let remove = Change::Remove { address: address.to_owned() };
+        self.change(vec![remove, Change::Later(pending(address, &state))]).await?;
+        Ok(self.discard(&RecordedResource::pending(address, &state)).await?.unwrap_or(End::Done))
     }
 }

@@ -4,6 +4,7 @@
 
 use super::engine::Engine;
 use crate::error::{Code, Error, Result};
+use crate::name::PhysicalId;
 use crate::protocol::call::End;
 use crate::provider::single_resource_stack::is_needed;
 use crate::provider::{Subject, choose};
@@ -23,7 +24,7 @@ impl Engine<'_> {
         operation: Operation,
     ) -> Result<Option<ResourceState>> {
         let Some(address) = Address::of(state) else { return Ok(None) };
-        if self.read(state, state.resource_type(), &address.to_string()).await?.is_some() {
+        if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
             return Ok(None);
         }
         if needs_cloudformation(state, operation) {
@@ -45,7 +46,7 @@ impl Engine<'_> {
             return Ok(End::Unfinished);
         }
 
-        if self.read(state, state.resource_type(), &address.to_string()).await?.is_some() {
+        if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
             let Address { stack, logical_id } = address;
             let message = format!("the stack `{stack}` of CloudFormation has not given up `{logical_id}`");
             return Err(Error::new(Code::ProvisioningFailed, message)
@@ -56,19 +57,19 @@ impl Engine<'_> {
 }
 
 fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     if operation != Operation::Delete {
         // Only CloudFormation can give a secret to a type for which cdkd calls the service.
         return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
     }
-    let has_own_delete = deletes::identifiers(type_name, state.physical_id(), state.properties()).is_some();
+    let has_own_delete = deletes::identifiers(type_name, state.id(), state.properties()).is_some();
     is_needed(type_name, state.properties()) && !has_own_delete && type_name != WAIT_CONDITION
 }
 
 fn out_of_reach(Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
     let message = format!(
         "the stack `{stack}` of CloudFormation no longer has `{logical_id}`, and cdkd can reach `{}` only through it",
-        state.physical_id()
+        state.id()
     );
     let hint = "delete it yourself if it still exists, and let cdkd forget it with `cdkdctl release --resource` or `cdkdctl destroy --retain`";
     Error::new(Code::ProvisioningFailed, message).hint(hint)

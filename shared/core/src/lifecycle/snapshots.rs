@@ -5,6 +5,7 @@ use super::engine::{Engine, put};
 use super::phases::{DeployOptions, Worked};
 use super::steps::StepEnd;
 use super::target::Target;
+use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::plan::pins::Pins;
 use crate::plan::snapshots::{Capture, has_leftovers, has_sources};
@@ -16,7 +17,6 @@ use crate::run::retired_exports;
 use crate::run::steps::apply::{Work, is_raised};
 use crate::services::lambda_version::names_other_version;
 use crate::state::ResourceState;
-use crate::state::tree::parts;
 use crate::template::{StackTree, exported_resources};
 
 impl Deploy<'_> {
@@ -36,16 +36,16 @@ impl Deploy<'_> {
         };
         let changes: Vec<_> = {
             let record = self.engine.record();
-            let complete = |(id, state): (&str, &ResourceState)| {
-                let sources = snapshot(state.resource_type())?.sources;
+            let complete = |(id, state): (&ResourceAddress, &ResourceState)| {
+                let sources = snapshot(state.type_name())?.sources;
                 // A source that is only removed has no step here, but its snapshot has one.
-                if !sources.iter().any(is_changed) && !is_changed(&state.resource_type()) {
+                if !sources.iter().any(is_changed) && !is_changed(&state.type_name().as_str()) {
                     return None;
                 }
                 let completed = Capture::of(state, self.needs.get(id)?)?.completed(state, &record)?;
                 Some(put(id, completed))
             };
-            record.resources().filter_map(complete).collect()
+            record.resource_states().filter_map(complete).collect()
         };
         if !changes.is_empty() {
             self.engine.change(changes).await?;
@@ -60,9 +60,9 @@ impl Deploy<'_> {
         })
     }
 
-    fn is_pinned(&self, id: &str, state: &ResourceState) -> bool {
+    fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
-        pins.of(id, state, &[]).is_some()
+        pins.of(address, state, &[]).is_some()
     }
 
     /// Replaces a snapshot whose sources have changed, if the plan allows that. Returns `None` if there is no need.
@@ -84,12 +84,12 @@ impl Deploy<'_> {
             // Lambda sees no difference from the last version. If that is another one, this one is still outdated.
             Err(error)
                 if Fault::of(&error) == Fault::AlreadyExists
-                    && !names_other_version(error.message(), state.physical_id())
+                    && !names_other_version(error.message(), state.id())
                     && target.required_change(state) == plan::RequiredChange::Same =>
             {
                 let mut state = target.noted(state);
                 self.note_sources(target, &mut state);
-                Ok(Some(self.engine.change(vec![put(target.logical_id, state)]).await?.did(Work::Note)))
+                Ok(Some(self.engine.change(vec![put(target.address, state)]).await?.did(Work::Note)))
             }
             end => end.map(Some),
         }
@@ -115,9 +115,8 @@ impl Engine<'_> {
             Ok::<_, crate::Error>(deletes)
         };
         // An earlier invocation may have made the deployment, and not yet given it to the stage.
-        let is_of_api = |state: &ResourceState| {
-            snapshot(state.resource_type()).is_some_and(|facts| facts.parent.is_some())
-        };
+        let is_of_api =
+            |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
         if self.waiting().iter().any(|recorded| is_of_api(&recorded.state))
             && self.renew_snapshots(tree, plan, options).await? == End::Unfinished
         {
@@ -137,8 +136,8 @@ impl Engine<'_> {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
         let worked = worked?;
-        let is_outdated = |(_, state): (&str, &ResourceState)| has_leftovers(state);
-        if !matches!(worked, Worked::Done { .. }) || !self.record().resources().any(is_outdated) {
+        let is_outdated = |(_, state): (&ResourceAddress, &ResourceState)| has_leftovers(state);
+        if !matches!(worked, Worked::Done { .. }) || !self.record().resource_states().any(is_outdated) {
             return Ok(worked);
         }
         match self.renew_snapshots(tree, plan, options).await? {
@@ -156,10 +155,10 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         let needs = tree.dependencies()?;
-        let is_renewed = |id: &str| {
-            tree.resource(id).is_some_and(|(stack, resource)| {
+        let is_renewed = |address: &ResourceAddress| {
+            tree.resource(address).is_some_and(|(stack, resource)| {
                 has_sources(&resource.type_name)
-                    && !exported_resources(&stack.template, &stack.conditions).contains(parts(id).1)
+                    && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
             })
         };
         let mut again = plan::build(tree, &self.record(), &plan.imports, &[])?;
@@ -167,7 +166,7 @@ impl Engine<'_> {
             let follows = || needs.get(&step.id).into_iter().flatten().any(|need| is_renewed(need));
             is_renewed(&step.id) || step.operation == Operation::Update && !step.may_replace && follows()
         });
-        let ids: Vec<String> = again.applies.iter().map(|step| step.id.clone()).collect();
+        let ids: Vec<ResourceAddress> = again.applies.iter().map(|step| step.id.clone()).collect();
         again.applies.iter_mut().for_each(|step| step.needs.retain(|need| ids.contains(need)));
         again.imports = plan.imports.clone();
         Box::pin(self.apply_steps(tree, &again, options)).await

@@ -5,8 +5,9 @@ use serde_json::json;
 
 use super::engine::{Engine, RecordedResource, finish};
 use super::host::Reach;
+use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey};
 use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
 use crate::resource_types::facts;
@@ -16,17 +17,17 @@ use crate::state::{Record, ResourceState};
 
 /// Returns the type and the identifier of the stage that the create of a resource takes.
 pub(super) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
-    let served = facts(state.resource_type()).served_stage?;
+    let served = facts(state.type_name()).served_stage?;
     Some((served.type_name, (served.identifier)(state.properties())?))
 }
 
 /// Returns the other deployments on a record that have the same stage.
 fn rivals(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> {
     let Some(stage) = served_stage(deployment) else { return Vec::new() };
-    let is_rival = |(_, state): &(&str, &ResourceState)| {
+    let is_rival = |(_, state): &(&ResourceAddress, &ResourceState)| {
         !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
     };
-    record.resources().filter(is_rival).map(|(id, state)| RecordedResource::live(id, state)).collect()
+    record.resource_states().filter(is_rival).map(|(id, state)| RecordedResource::live(id, state)).collect()
 }
 
 impl Engine<'_> {
@@ -46,8 +47,8 @@ impl Engine<'_> {
             if let Some(state) =
                 step.before.as_ref().filter(|state| served_stage(state).is_some() && !plan::is_deleted(state))
             {
-                finish!(self.recover_calls(&step.logical_id, true).await?);
-                finish!(self.hand_stage_over(&step.logical_id, state, None).await?);
+                finish!(self.recover_calls(&step.address, true).await?);
+                finish!(self.hand_stage_over(&step.address, state, None).await?);
             }
         }
         Ok(End::Done)
@@ -64,7 +65,7 @@ impl Engine<'_> {
         self.host.other_stacks(Reach::Estate, &mut visit).await?;
         found.sort_by_key(ResourceState::rank);
         for rival in found.into_iter().rev() {
-            if self.read(&rival, rival.resource_type(), &self.identifier(&rival)).await?.is_some() {
+            if self.read(&rival, rival.type_name(), &self.identifier(&rival)).await?.is_some() {
                 return Ok(Some(rival));
             }
         }
@@ -74,15 +75,15 @@ impl Engine<'_> {
     /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.
     pub(super) async fn hand_stage_over(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         leaving: &ResourceState,
         returning: Option<&ResourceState>,
     ) -> Result<End> {
         let Some((type_name, identifier)) = served_stage(leaving) else { return Ok(End::Done) };
         let deployment_id = |state: &ResourceState| {
-            json!(schema::reference(state.resource_type(), &self.identifier(state), &state.model()))
+            json!(schema::reference(state.type_name(), &self.identifier(state), &state.model()))
         };
-        let stage = self.read(leaving, type_name, &identifier).await?;
+        let stage = self.read(leaving, &type_name.into(), PhysicalId::borrowed(&identifier)).await?;
         if stage.is_none_or(|stage| stage["DeploymentId"] != deployment_id(leaving)) {
             return Ok(End::Done);
         }
@@ -96,9 +97,9 @@ impl Engine<'_> {
         };
         let Some(heir) = heir else { return Ok(End::Done) };
         let request = Request {
-            identifier: Some(identifier),
+            identifier: Some(identifier.into()),
             body: json!([{ "op": "add", "path": "/DeploymentId", "value": deployment_id(&heir) }]),
-            ..Request::new(Operation::Update, id, type_name, Vec::new())
+            ..Request::new(Operation::Update, address, &type_name.into(), Vec::new())
         };
         self.call(request, None).await
     }

@@ -5,8 +5,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::engine::Engine;
+use crate::address::ResourceAddress;
 use crate::run::reports::progress::Progress;
-use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
+use crate::run::steps::apply::{DoneStep, PlannedStep, Work};
 use crate::schedule::Schedule;
 use crate::timestamp::{Timestamp, millis};
 
@@ -19,89 +20,89 @@ pub struct StepLog {
     /// The steps that are being carried out, or were last.
     pub(super) schedule: RefCell<Schedule>,
     /// What these steps are to do, by their ids.
-    planned: RefCell<BTreeMap<String, PlannedStep>>,
+    planned: RefCell<BTreeMap<ResourceAddress, PlannedStep>>,
     /// When the steps running have started, by their ids.
-    running: RefCell<BTreeMap<String, Timestamp>>,
+    running: RefCell<BTreeMap<ResourceAddress, Timestamp>>,
     /// What people should know about the steps, by logical id.
-    warnings: RefCell<BTreeMap<String, String>>,
+    warnings: RefCell<BTreeMap<ResourceAddress, String>>,
 }
 
 impl StepLog {
     /// Notes what the next steps are to do, by their ids.
-    pub(super) fn plan<S: Into<PlannedStep>>(&self, steps: impl IntoIterator<Item = (String, S)>) {
+    pub(super) fn plan<S: Into<PlannedStep>>(&self, steps: impl IntoIterator<Item = (ResourceAddress, S)>) {
         self.planned.replace(steps.into_iter().map(|(id, step)| (id, step.into())).collect());
     }
 
     /// Notes that a step starts. If an earlier invocation of this run has begun its call, the step has
     /// started then.
-    pub(super) fn start(&self, engine: &Engine<'_>, id: &str) {
-        let recovers = self.planned.borrow().get(id).is_some_and(|step| step.operation == Work::Recover);
+    pub(super) fn start(&self, engine: &Engine<'_>, address: &ResourceAddress) {
+        let recovers = self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open.borrow();
         // A call to be recovered is that of another run.
-        let calls = open.iter().filter(|open| !recovers && open.intent.logical_id == logical_id(id));
+        let calls = open.iter().filter(|open| !recovers && open.intent.address == address.without_number());
         let since = calls.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
-        self.running.borrow_mut().insert(id.to_owned(), since);
+        self.running.borrow_mut().insert(address.to_owned(), since);
     }
 
     /// Notes that a step has come to its end. `did` is what it did, or `None` if it failed.
-    pub(super) fn end(&self, engine: &Engine<'_>, id: &str, did: Option<Work>) {
+    pub(super) fn end(&self, engine: &Engine<'_>, id: &ResourceAddress, did: Option<Work>) {
         let now = engine.host.now();
         let started = self.running.borrow_mut().remove(id).unwrap_or(now);
         let planned = self.planned.borrow().get(id).cloned();
         let state = if matches!(did, Some(Work::Delete | Work::Retain)) {
             None
         } else {
-            engine.resource(logical_id(id))
+            engine.resource(&id.without_number())
         };
         let retained = if did == Some(Work::Retain) {
             planned.as_ref().and_then(|step| step.physical_id.clone())
         } else {
             None
         };
-        let type_name = state.as_ref().map(|state| state.resource_type().to_owned());
+        let type_name = state.as_ref().map(|state| state.type_name().to_owned());
         let step = DoneStep {
-            logical_id: logical_id(id).to_owned(),
+            logical_id: id.without_number().into(),
             operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Recover),
-            type_name: type_name.or(planned.map(|step| step.type_name)),
-            physical_id: state.as_ref().map(|state| state.physical_id().to_owned()).or(retained),
+            type_name: type_name.or(planned.map(|step| step.type_name)).map(String::from),
+            physical_id: state.as_ref().map(|state| state.id().to_owned()).or(retained).map(String::from),
             started: started.as_millis(),
             milliseconds: millis(now.since(started)),
-            waited_for: self.schedule.borrow().waited_for(id).map(|id| logical_id(id).to_owned()),
-            warning: self.warnings.borrow_mut().remove(logical_id(id)),
+            waited_for: self.schedule.borrow().waited_for(id).map(|id| id.without_number().into()),
+            warning: self.warnings.borrow_mut().remove(&id.without_number()),
         };
         let list = if did.is_some() { &self.done } else { &self.failed };
         list.borrow_mut().push(step);
     }
 
     /// Puts a step back that has started too early.
-    pub(super) fn put_back(&self, id: &str) {
-        self.running.borrow_mut().remove(id);
-        self.schedule.borrow_mut().put_back(id);
+    pub(super) fn put_back(&self, address: &ResourceAddress) {
+        self.running.borrow_mut().remove(address);
+        self.schedule.borrow_mut().put_back(address);
     }
 
     /// Notes that a step had nothing to do.
-    pub(super) fn skip(&self, id: &str) {
-        self.running.borrow_mut().remove(id);
-        self.schedule.borrow_mut().had_nothing_to_do(id);
+    pub(super) fn skip(&self, address: &ResourceAddress) {
+        self.running.borrow_mut().remove(address);
+        self.schedule.borrow_mut().had_nothing_to_do(address);
     }
 
-    pub(super) fn warn(&self, logical_id: &str, warning: String) {
+    pub(super) fn warn(&self, address: &ResourceAddress, warning: String) {
         let mut warnings = self.warnings.borrow_mut();
-        match warnings.get_mut(logical_id) {
+        match warnings.get_mut(address) {
             Some(known) if known.contains(&warning) => {}
             Some(known) => known.extend(["; ", &warning]),
-            None => drop(warnings.insert(logical_id.to_owned(), warning)),
+            None => drop(warnings.insert(address.to_owned(), warning)),
         }
     }
 
     /// Whether some steps are running, and all of them are among these.
-    pub(super) fn runs_only(&self, ids: &BTreeSet<String>) -> bool {
+    pub(super) fn runs_only(&self, ids: &BTreeSet<ResourceAddress>) -> bool {
         let running = self.running.borrow();
         !running.is_empty() && running.keys().all(|id| ids.contains(id))
     }
 
-    pub(super) fn has_warning(&self, id: &str) -> bool {
-        self.warnings.borrow().contains_key(logical_id(id))
+    pub(super) fn has_warning(&self, address: &ResourceAddress) -> bool {
+        self.warnings.borrow().contains_key(&address.without_number())
     }
 
     /// Says how far the steps are.

@@ -6,6 +6,7 @@ use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
 
 use super::engine::Engine;
+use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::provider::ProviderKind;
@@ -73,8 +74,8 @@ impl Engine<'_> {
     pub(super) async fn run<N: Into<Needs>>(
         &self,
         others: OtherSteps,
-        steps: impl IntoIterator<Item = (String, N, u64)>,
-        work: impl AsyncFn(&str) -> Result<StepEnd>,
+        steps: impl IntoIterator<Item = (ResourceAddress, N, u64)>,
+        work: impl AsyncFn(&ResourceAddress) -> Result<StepEnd>,
     ) -> Result<End> {
         let (sender, mut usable) = mpsc::unbounded();
         self.usable.replace(Some(sender));
@@ -124,7 +125,7 @@ impl Engine<'_> {
     /// Logs the end of a step, and tells the schedule whether the steps that need it may start.
     async fn finish_step(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         end: Result<StepEnd>,
         others: OtherSteps,
         results: &mut StepResults,
@@ -133,25 +134,25 @@ impl Engine<'_> {
 
         let has_no_work_to_show =
             matches!(end, Ok(StepEnd::Unchanged | StepEnd::Unfinished | StepEnd::Postponed));
-        if has_no_work_to_show && self.log.has_warning(id) {
-            self.log.end(self, id, Some(Work::Note));
+        if has_no_work_to_show && self.log.has_warning(address) {
+            self.log.end(self, address, Some(Work::Note));
         }
 
         let may_dependents_start = match end {
             Ok(StepEnd::TooEarly) => {
-                self.log.put_back(id);
+                self.log.put_back(address);
                 return;
             }
             Ok(StepEnd::Did(work)) => {
-                self.log.end(self, id, Some(work));
+                self.log.end(self, address, Some(work));
                 true
             }
             Ok(StepEnd::Unchanged) => {
-                self.log.skip(id);
+                self.log.skip(address);
                 true
             }
             Ok(StepEnd::Postponed) => {
-                self.log.skip(id);
+                self.log.skip(address);
                 results.has_postponed = true;
                 false
             }
@@ -161,12 +162,12 @@ impl Engine<'_> {
                 false
             }
             Err(error) => {
-                self.fail_step(id, &error, others).await;
+                self.fail_step(address, &error, others).await;
                 results.errors.push(error);
                 others == OtherSteps::GoOnRegardless
             }
         };
-        schedule.borrow_mut().finish(id, may_dependents_start);
+        schedule.borrow_mut().finish(address, may_dependents_start);
 
         if !results.errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
             self.interrupt();
@@ -174,8 +175,8 @@ impl Engine<'_> {
     }
 
     /// Logs a failure. No further step starts if `others` says so, or if the error ends the whole invocation.
-    async fn fail_step(&self, id: &str, error: &Error, others: OtherSteps) {
-        self.log.end(self, id, None);
+    async fn fail_step(&self, address: &ResourceAddress, error: &Error, others: OtherSteps) {
+        self.log.end(self, address, None);
 
         if is_raised(error) {
             self.log.schedule.borrow_mut().stop();
@@ -183,6 +184,6 @@ impl Engine<'_> {
             self.log.schedule.borrow_mut().stop();
             self.stop_waiting().await;
         }
-        self.host.log_failure(id, error);
+        self.host.log_failure(address, error);
     }
 }

@@ -10,7 +10,7 @@ use super::host::Reach;
 use super::stages::served_stage;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey};
 use crate::plan::live::compare::{changed_properties, compare, deployed};
 use crate::plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
 use crate::plan::restoration::{Earlier, no_longer_fits};
@@ -35,7 +35,7 @@ impl Deploy<'_> {
     /// Returns the earlier resource that the plan has for a step, unless it is back already, is gone or does not fit.
     pub(super) async fn planned_return(&self, step: &Step, target: &Target<'_>) -> Result<Option<Returning>> {
         let engine = self.engine;
-        let id = target.logical_id;
+        let id = target.address;
         let retained = self.plan.taken_back.get(id);
         if step.restores.is_none() && retained.is_none() {
             return Ok(None);
@@ -51,7 +51,7 @@ impl Deploy<'_> {
         };
         let Some(earlier) = earlier else { return Ok(None) };
 
-        let physical_id = earlier.state().physical_id();
+        let physical_id = earlier.state().id();
         let found = match earlier {
             Earlier::Retained(left) => {
                 engine.find_retained(target, left).await?.map(|state| Returning { state, pending: None })
@@ -103,8 +103,8 @@ impl Deploy<'_> {
         }
 
         let is_that_version = |state: &ResourceState| {
-            state.resource_type() == target.type_name()
-                && number_of(state.physical_id()) == Some(number)
+            state.type_name() == target.type_name()
+                && number_of(state.id()) == Some(number)
                 && target.required_change(state) == RequiredChange::Same
         };
         let retained = self.engine.host.retained_resources().await?;
@@ -130,7 +130,7 @@ impl Engine<'_> {
         let Returning { state, pending } = returning;
 
         let mut changes = pending.map(|pending| pending.leaves()).unwrap_or_default();
-        changes.push(put(target.logical_id, state.clone()));
+        changes.push(put(target.address, state.clone()));
         changes.extend(current.map(|current| superseded(target, current)));
         self.change(changes).await?;
 
@@ -147,11 +147,11 @@ impl Engine<'_> {
         if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
             return Ok(None);
         }
-        for earlier in self.resources_of(target.logical_id) {
+        for earlier in self.resources_of(target.address) {
             let state = &earlier.state;
             let fits = earlier.is_pending
                 && earlier.remnant().is_none()
-                && state.resource_type() == target.type_name()
+                && state.type_name() == target.type_name()
                 && !state.is_unfinished()
                 && !is_outdated(state)
                 // Only a create takes the stage.
@@ -170,9 +170,9 @@ impl Engine<'_> {
     /// only their content tells that nobody else has written them since.
     async fn are_attachments_untouched(&self, target: &Target<'_>, retained: &ResourceState) -> Result<bool> {
         let wanted = attachments(target.type_name(), &target.desired);
-        let left = identity::described(retained.resource_type(), retained.properties());
+        let left = identity::described(retained.type_name(), retained.properties());
 
-        for part in self.physical_resources(target.logical_id, retained) {
+        for part in self.physical_resources(target.address, retained) {
             if !part.identity.is_attachment() {
                 continue;
             }
@@ -202,7 +202,7 @@ impl Engine<'_> {
         pending: &RecordedResource,
     ) -> Result<Option<Returning>> {
         let Some(state) = self.confirm(pending).await? else { return Ok(None) };
-        let live = self.read(&state, state.resource_type(), &self.identifier(&state)).await?;
+        let live = self.read(&state, state.type_name(), &self.identifier(&state)).await?;
         Ok(live.map(|_| Returning { state: target.noted(&state), pending: Some(pending.clone()) }))
     }
 
@@ -217,7 +217,7 @@ impl Engine<'_> {
             if earlier.has_properties() { target.noted(retained) } else { target.after(retained) };
         if !earlier.can_be_read() {
             // Its parts are written again, whatever has become of them. If another stack has one, the create refuses that.
-            for part in self.physical_resources(target.logical_id, retained) {
+            for part in self.physical_resources(target.address, retained) {
                 state.set_stale(&part.identifier);
             }
             state.set_incomplete(true);
@@ -225,8 +225,8 @@ impl Engine<'_> {
         }
         let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(None) };
         if let Some(why) = self.why_it_is_foreign(target, &state, &live).await? {
-            let id = target.logical_id;
-            let message = format!("`{id}` cannot get `{}` back, because {why}", retained.physical_id());
+            let id = target.address;
+            let message = format!("`{id}` cannot get `{}` back, because {why}", retained.id());
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint("if it is the right resource, take it over with `--adopt STACK:LOGICAL_ID=ID`")
                 .detail("logicalId", id));
@@ -262,7 +262,7 @@ impl Engine<'_> {
         target: &Target<'_>,
         state: &ResourceState,
     ) -> Result<Option<RecordKey>> {
-        for physical in self.physical_resources(target.logical_id, state) {
+        for physical in self.physical_resources(target.address, state) {
             if let Some(owner) = self.other_owner(&physical.identity, Reach::Estate).await? {
                 return Ok(Some(owner));
             }

@@ -4,9 +4,11 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::json;
+use crate::name::{PhysicalId, ResourceType};
 use crate::plan::{self, PropertyChange, RequiredChange};
 use crate::protocol::call::Request;
 use crate::provider::{ProviderKind, Subject, choose, schema_of};
@@ -22,7 +24,7 @@ use crate::value::{Node, Reason};
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(super) struct Target<'a> {
     /// For a resource of a nested stack, this begins with the path of that stack.
-    pub logical_id: &'a str,
+    pub address: &'a ResourceAddress,
     /// How resources of this type are made.
     pub by_type: ProviderKind,
     pub schema: Cow<'static, TypeSchema>,
@@ -32,7 +34,7 @@ pub(super) struct Target<'a> {
     /// The same properties with placeholders for secrets. Calls are made from them.
     pub body: Value,
     pub placeholders: SecretPlaceholders,
-    pub dependencies: Vec<String>,
+    pub dependencies: Vec<ResourceAddress>,
     pub deletion_policy: Option<DeletionPolicy>,
     pub update_replace_policy: Option<DeletionPolicy>,
     /// See [`Request::has_new_permissions`].
@@ -40,7 +42,7 @@ pub(super) struct Target<'a> {
     /// See [`Request::has_new_dependencies`].
     pub has_new_dependencies: bool,
     /// The generated ids of the dependencies that this run has created. Nothing that is named after one can have existed.
-    pub new_ids: Vec<String>,
+    pub new_ids: Vec<PhysicalId>,
     /// See [`Request::wait`].
     pub wait: Wait,
     /// Whether other stacks may still import what names the resource.
@@ -67,19 +69,19 @@ pub(super) fn not_known(reason: &Reason) -> Error {
 
 impl<'a> Target<'a> {
     /// Returns the state that a resource state had before the run.
-    pub fn of_state(logical_id: &'a str, state: &'a ResourceState) -> Result<Self> {
-        let by_type = choose(Subject::Type(state.resource_type()));
-        let schema = schema_of(state.resource_type())?;
+    pub fn of_state(address: &'a ResourceAddress, state: &'a ResourceState) -> Result<Self> {
+        let by_type = choose(Subject::Type(state.type_name()));
+        let schema = schema_of(state.type_name())?;
         let (mut body, placeholders) = with_placeholders(&state.lifted())?;
         schema::coerce(&schema, &mut body);
         Ok(Self {
-            logical_id,
+            address: address,
             by_type,
             schema,
             desired: state.properties().clone(),
             body,
             placeholders,
-            dependencies: state.dependencies(),
+            dependencies: state.dependency_list(),
             deletion_policy: state.deletion_policy(),
             update_replace_policy: state.update_replace_policy(),
             // The rollback may have changed roles and policies back just before, and services learn of that late.
@@ -94,7 +96,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    pub fn type_name(&self) -> &str {
+    pub fn type_name(&self) -> &ResourceType {
         &self.schema.type_name
     }
 
@@ -127,7 +129,7 @@ impl<'a> Target<'a> {
             placeholders: self.placeholders.clone(),
             has_new_permissions: self.has_new_permissions,
             has_new_dependencies: self.has_new_dependencies,
-            ..Request::new(operation, self.logical_id, self.type_name(), then)
+            ..Request::new(operation, self.address, self.type_name(), then)
         }
     }
 
@@ -155,7 +157,7 @@ impl<'a> Target<'a> {
         if state.provisioned_by().is_none() {
             // This says in which form the physical id is on record, so it does not change with later calls. A resource
             // state that exists without it is one of the command line tool, from before version 7.
-            state.set_provisioned_by(if before.physical_id().is_empty() {
+            state.set_provisioned_by(if before.id().is_empty() {
                 ProvisionedBy::CloudControl
             } else {
                 ProvisionedBy::Sdk

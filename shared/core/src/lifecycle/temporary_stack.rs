@@ -34,7 +34,7 @@ impl Engine<'_> {
     /// Sends an update on its route.
     pub(super) async fn route_update(&self, update: &Update<'_>) -> Result<End> {
         let Update { target, state, patch, .. } = update;
-        let id = target.logical_id;
+        let id = target.address;
         let before = target.before(state);
         let is_unchanged = schema::changed(&before, &target.desired).is_empty();
         if is_unchanged || !self.updater(target, state, patch).can_import() {
@@ -73,7 +73,7 @@ impl Engine<'_> {
 
     async fn patch_first(&self, update: &Update<'_>) -> Result<End> {
         let has_fallback = update_route::may_be_imported(update.target.type_name());
-        let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.logical_id);
+        let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.address);
 
         // The patch may be that of an earlier invocation.
         let refusal = match take_refusal() {
@@ -92,7 +92,7 @@ impl Engine<'_> {
 
     /// Notes whether the outcome of a call leads to a temporary stack.
     pub(super) fn note_refused_patch(&self, intent: &Intent, outcome: &Outcome) {
-        let Intent { logical_id, type_name, .. } = intent;
+        let Intent { address: logical_id, type_name, .. } = intent;
         let mut refused = self.refused_patches.borrow_mut();
 
         match outcome {
@@ -118,7 +118,7 @@ impl Engine<'_> {
             return Err(failed_call(
                 self.key(),
                 Operation::Update,
-                target.logical_id,
+                target.address,
                 target.type_name(),
                 "NotFound",
                 &message,
@@ -136,13 +136,13 @@ impl Engine<'_> {
             after.change_own(|own| own.residue.set_items(kept));
         }
         if schema::same(&before, &target.placeholders.stored(&desired)) {
-            return self.change(vec![put(target.logical_id, after)]).await.map(Attempt::Sent);
+            return self.change(vec![put(target.address, after)]).await.map(Attempt::Sent);
         }
 
         after.set_stabilizing(None);
         let are_exact = before == *state.properties() && fits_template(&state.lifted());
         let body = temporary_stack::body(&before, &desired, are_exact);
-        let request = target.request(Operation::Update, body, vec![put(target.logical_id, after)]);
+        let request = target.request(Operation::Update, body, vec![put(target.address, after)]);
         let request = Request { identifier: Some(identifier), ..request };
         match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
             Err(error) if is_failed_import(&error) => {

@@ -79,7 +79,7 @@ impl Engine<'_> {
         finish!(Box::pin(self.take_out_of_stack(state)).await?);
         let outside = Box::pin(self.outside_of_stack(state, Operation::Update)).await?;
         if let Some(state) = &outside {
-            finish!(self.change(vec![put(target.logical_id, state.clone())]).await?);
+            finish!(self.change(vec![put(target.address, state.clone())]).await?);
         }
         let state = outside.as_ref().unwrap_or(state);
         if target.by_type.has_parts() {
@@ -102,7 +102,7 @@ impl Engine<'_> {
             let Some(next) = self.intermediate_target(target, &state, way).await? else { break };
 
             finish!(self.update_once(&next, &state).await?);
-            state = self.resource(target.logical_id).unwrap_or(state);
+            state = self.resource(target.address).unwrap_or(state);
         }
         self.update_once(target, &state).await
     }
@@ -184,12 +184,12 @@ impl Engine<'_> {
             self.fit_to_model(target, state, &live, &mut patch)?;
         }
         if patch.is_empty() {
-            return self.change(vec![put(target.logical_id, after)]).await;
+            return self.change(vec![put(target.address, after)]).await;
         }
 
         // The call waits until AWS has finished the resource.
         after.set_stabilizing(None);
-        let request = self.patch_request(target, state, &patch, &[put(target.logical_id, after)]);
+        let request = self.patch_request(target, state, &patch, &[put(target.address, after)]);
         let has_fallback = has_fallback && provider.patches_live_model();
         self.call_provider(provider, Request { has_fallback, ..request }, Some(state)).await
     }
@@ -224,7 +224,7 @@ impl Engine<'_> {
         live: &Value,
         patch: &mut Vec<Value>,
     ) {
-        let id = target.logical_id;
+        let id = target.address;
         let may_stay = |name: &String| {
             target.goes_back || schema::same(&state.properties()[name], &target.desired[name])
         };
@@ -246,7 +246,7 @@ impl Engine<'_> {
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
         if schema::changed(&target.before(state), &target.desired).iter().all(is_of_request) {
-            return self.change(vec![put(target.logical_id, after)]).await;
+            return self.change(vec![put(target.address, after)]).await;
         }
         // If the handler returns another physical id, the clean-up deletes the old resource.
         self.ask_handler(target, Some(state), after, vec![superseded(target, state)]).await
@@ -276,9 +276,9 @@ impl Engine<'_> {
             None => None,
         };
         let (body, placeholders) = with_placeholders(&custom::body(&target.node(), old.as_ref()))?;
-        let then = [vec![put(target.logical_id, after)], later].concat();
+        let then = [vec![put(target.address, after)], later].concat();
         let operation = if before.is_some() { Operation::Update } else { Operation::Create };
-        let identifier = before.map(|before| before.physical_id().to_owned());
+        let identifier = before.map(|before| before.id().to_owned());
         self.call(Request { identifier, placeholders, ..target.request(operation, body, then) }, before).await
     }
 }

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
+use crate::address::{ResourceAddress, StackPath, flatten};
 use crate::assembly::resource::{DeclaredTemplate, SOME_ACCOUNT, SOME_REGION};
 use crate::assembly::selection;
 use crate::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use crate::error::Result;
-use crate::name::{Account, RecordKey, Region};
+use crate::name::{Account, ExportName, RecordKey, Region};
 use crate::plan::Recorded;
 use crate::state::Record;
-use crate::state::tree::{id, key_of, parts};
 use crate::template::partial::{evaluate, known_conditions, known_parameters, unknown};
 use crate::template::{
     BoundParameters, Imports, Lookups, OutputRead, ParameterSources, PseudoParameters, Resources, Scope,
@@ -33,7 +33,7 @@ pub struct Known {
     /// The parameter values of the last deploy, by the name of the stack.
     pub parameters: BTreeMap<String, Map<String, Value>>,
     /// The records of the stack whose resource is evaluated, by the paths of their templates.
-    pub records: BTreeMap<String, Record>,
+    pub records: BTreeMap<StackPath, Record>,
     /// The storage to which a deploy redirects the assets.
     pub storage: Option<Storage>,
 }
@@ -139,9 +139,9 @@ impl<'a> App<'a> {
     fn open(&self, position: usize) -> Option<Opened> {
         let declared = &self.templates[position];
         let (account, region) = self.environment(position)?;
-        let key = key_of(&RecordKey::new(declared.stack.parse().ok()?, region), &declared.path);
+        let key = declared.path.record_key(&RecordKey::new(declared.stack.parse().ok()?, region));
         let mut pseudo = selection::pseudo(&key, &account, &[]);
-        pseudo.stack_name = pseudo.stack_name.replace('~', "-");
+        pseudo.stack_name = flatten(&pseudo.stack_name);
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
         let with_stand_ins = known_parameters(&template, &self.sources(position));
 
@@ -177,7 +177,7 @@ impl<'a> App<'a> {
 
     fn sources(&self, position: usize) -> ParameterSources {
         let declared = &self.templates[position];
-        if declared.path.is_empty() {
+        if declared.path.is_root() {
             let manifest = declared.parameters.iter();
             let previous = self.known.parameters.get(&declared.stack).cloned().unwrap_or_default();
             return ParameterSources {
@@ -186,9 +186,9 @@ impl<'a> App<'a> {
                 ..ParameterSources::default()
             };
         }
-        let (path, logical_id) = parts(&declared.path);
-        let passed = self.of_same_stack(position, path).map(|parent| {
-            let resource = &self.templates[parent].document["Resources"][logical_id];
+        let (path, logical_id) = declared.path.address().parts();
+        let passed = self.of_same_stack(position, &path).map(|parent| {
+            let resource = &self.templates[parent].document["Resources"][logical_id.as_str()];
             self.evaluate(parent, &resource["Properties"]["Parameters"])
         });
         let passed = match passed {
@@ -223,7 +223,7 @@ impl<'a> App<'a> {
     }
 
     /// Returns the outputs of a template that have an export name.
-    fn exporting(&self, position: usize, export: &str) -> Vec<(usize, &'a str)> {
+    fn exporting(&self, position: usize, export: &ExportName) -> Vec<(usize, &'a str)> {
         let outputs = self.templates[position].document["Outputs"].as_object().into_iter().flatten();
         let has_name = |(_, output): &(&String, &Value)| match &output["Export"]["Name"] {
             Value::Null => false,
@@ -250,7 +250,7 @@ impl View<'_, '_> {
     }
 
     /// Follows an export into the stack of the app that has it.
-    fn exported(&self, export: &str) -> Option<Node> {
+    fn exported(&self, export: &ExportName) -> Option<Node> {
         let region = self.app.region(self.position);
         let owners = self.app.in_region(region).flat_map(|position| self.app.exporting(position, export));
         let (position, name) = single(owners)?;
@@ -262,32 +262,32 @@ impl View<'_, '_> {
         let region = self.app.region(self.position).and(Some(read.source.region.as_str()));
         let is_meant = |position: &usize| {
             let template = &self.app.templates[*position];
-            template.path.is_empty() && template.stack == read.source.stack.as_str()
+            template.path.is_root() && template.stack == read.source.stack.as_str()
         };
         self.app.output(single(self.app.in_region(region).filter(is_meant))?, &read.output)
     }
 }
 
 impl Resources for View<'_, '_> {
-    fn reference(&self, logical_id: &str) -> Node {
+    fn reference(&self, address: &ResourceAddress) -> Node {
         match self.app.references {
             References::Symbolic | References::Described => {
-                Node::text(format!("{SYMBOL}{} {logical_id}", self.position))
+                Node::text(format!("{SYMBOL}{} {address}", self.position))
             }
-            References::Recorded => self.record().map_or_else(unknown, |record| record.reference(logical_id)),
+            References::Recorded => self.record().map_or_else(unknown, |record| record.reference(address)),
         }
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let nested = self.app.of_same_stack(self.position, &id(&self.template().path, logical_id));
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let nested = self.app.of_same_stack(self.position, &self.template().path.join(address));
         if let Some((nested, output)) = nested.zip(name.strip_prefix("Outputs.")) {
             return Ok(self.app.output(nested, output).unwrap_or_else(unknown));
         }
         match self.app.references {
-            References::Symbolic => Ok(self.reference(logical_id)),
-            References::Described => Ok(Node::text(format!("{SYMBOL}{} {logical_id}.{name}", self.position))),
+            References::Symbolic => Ok(self.reference(address)),
+            References::Described => Ok(Node::text(format!("{SYMBOL}{} {address}.{name}", self.position))),
             References::Recorded => {
-                self.record().map_or_else(|| Ok(unknown()), |record| record.attribute(logical_id, name))
+                self.record().map_or_else(|| Ok(unknown()), |record| record.attribute(address, name))
             }
         }
     }
@@ -295,7 +295,7 @@ impl Resources for View<'_, '_> {
 
 /// A real value is not followed into another stack, because only its last deploy says what that exports.
 impl Imports for View<'_, '_> {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(match self.app.references {
             References::Symbolic => self.exported(export).unwrap_or_else(unknown),
             References::Described => Node::text(format!("(export {export})")),

@@ -2,6 +2,7 @@ use serde_json::{Value, json};
 
 use super::app::{App, References};
 use super::*;
+use crate::address::StackPath;
 use crate::assembly::asset_manifest::AssetManifest;
 use crate::assembly::resource::{DeclaredResource, DeclaredTemplate};
 use crate::assets::table::Storage;
@@ -30,7 +31,7 @@ fn template(stack: &str, path: &str, mut document: Value) -> DeclaredTemplate {
     let manifests = vec![AssetManifest::parse(manifest.to_string().as_bytes(), "S.assets.json").unwrap()];
     DeclaredTemplate {
         stack: stack.to_owned(),
-        path: path.to_owned(),
+        path: path.into(),
         document,
         manifests,
         ..DeclaredTemplate::default()
@@ -51,7 +52,7 @@ fn declared(properties: &Value) -> DeclaredResource {
         },
     });
     let templates = [template("S", "", document)].into();
-    DeclaredResource { id: "It".to_owned(), name: "S/It".to_owned(), templates, position: 0 }
+    DeclaredResource { id: "It".into(), name: "S/It".to_owned(), templates, position: 0 }
 }
 
 /// Returns what is known after `It` was deployed with these properties and with the switch on.
@@ -59,13 +60,13 @@ fn deployed(properties: Value) -> Known {
     let mut record = Record::new(&RecordKey::parse("S", "eu-west-1").unwrap());
     let mut state = ResourceState::new("Test::Some::Thing", "it");
     state.set_properties(properties);
-    record.put_resource("It", state);
-    record.put_resource("Queue", ResourceState::new("Test::Some::Thing", "https://q"));
+    record.put_resource(&"It".into(), state);
+    record.put_resource(&"Queue".into(), ResourceState::new("Test::Some::Thing", "https://q"));
     Known {
         account: Some("123456789012".to_owned()),
         region: Some("eu-west-1".to_owned()),
         parameters: [("S".to_owned(), [("Switch".to_owned(), json!("on"))].into_iter().collect())].into(),
-        records: [(String::new(), record)].into(),
+        records: [(StackPath::ROOT, record)].into(),
         storage: Some(Storage { bucket: "own-files".to_owned(), repository: "own/images".to_owned() }),
     }
 }
@@ -257,7 +258,7 @@ fn a_deployed_value_from_another_source_is_named() {
     earlier["Resources"]["It"]["Properties"]["Environment"]["Variables"]["BY_NAME"] = import(json!("old"));
     let known = deployed(json!({}));
     let values = Values::new(&resource, &known);
-    assert_eq!(values.edited_variables(&[(String::new(), earlier)].into()), ["BY_CONDITION", "BY_NAME"]);
+    assert_eq!(values.edited_variables(&[(StackPath::ROOT, earlier)].into()), ["BY_CONDITION", "BY_NAME"]);
     assert_eq!(values.edited_variables(&[].into()), [""; 0]);
 }
 
@@ -269,8 +270,7 @@ fn a_nested_stack_gets_what_its_parent_passes_now() {
         "Resources": { "It": { "Properties": { "Description": { "Ref": "Url" } } } },
     });
     let templates = [template("S", "", parent), template("S", "Child", child)].into();
-    let resource =
-        DeclaredResource { id: "Child~It".to_owned(), name: String::new(), templates, position: 1 };
+    let resource = DeclaredResource { id: "Child~It".into(), name: String::new(), templates, position: 1 };
     let properties = Values::new(&resource, &deployed(json!({}))).properties;
     assert_eq!(properties.preview(), json!({ "Description": "https://q" }));
 }

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use super::app::{App, Known, References};
 use super::{field, items};
+use crate::address::StackPath;
 use crate::assembly::resource::{DeclaredResource, DeclaredTemplate};
 use crate::assets::table::AssetRedirections;
-use crate::state::tree::parts;
 use crate::template::MovedAssets as _;
 use crate::template::partial::unknown;
 use crate::value::Node;
@@ -31,8 +31,8 @@ impl<'v> Values<'v> {
         let recorded = App::new(&resource.templates, known, References::Recorded);
         let mut evaluated = recorded.evaluate(position, resource.properties());
         forget_old_storage(&mut evaluated, &recorded.assets(position));
-        let (path, logical_id) = parts(&resource.id);
-        let state = known.records.get(path).and_then(|record| record.view(logical_id));
+        let (path, logical_id) = resource.id.parts();
+        let state = known.records.get(&path).and_then(|record| record.view(&logical_id));
         let deployed = state.map(crate::state::ResourceState::lifted);
         let properties = with_deployed_values(&evaluated, deployed.as_ref());
         let app = App::new(&resource.templates, known, References::Symbolic);
@@ -42,14 +42,15 @@ impl<'v> Values<'v> {
 
     /// Whether the condition of the resource is false, so that a deploy does not create it.
     pub fn is_switched_off(&self) -> bool {
-        let declaration = &self.resource.template().document["Resources"][parts(&self.resource.id).1];
+        let declaration =
+            &self.resource.template().document["Resources"][self.resource.id.logical_id().as_str()];
         let condition = declaration["Condition"].as_str();
         condition.is_some_and(|condition| self.app.is_false(self.resource.position, condition))
     }
 
     /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such
     /// as another export. `deployed` has the templates of the last deploy by their paths.
-    pub fn edited_variables(&self, deployed: &BTreeMap<String, Value>) -> Vec<String> {
+    pub fn edited_variables(&self, deployed: &BTreeMap<StackPath, Value>) -> Vec<String> {
         let own = self.resource.template();
         let mut earlier = self.resource.templates.to_vec();
         for template in earlier.iter_mut().filter(|template| template.stack == own.stack) {
@@ -65,7 +66,8 @@ impl<'v> Values<'v> {
     /// Says for each variable from where these templates take it.
     fn sources(&self, templates: &[DeclaredTemplate]) -> BTreeMap<String, Node> {
         let position = self.resource.position;
-        let properties = &templates[position].document["Resources"][parts(&self.resource.id).1]["Properties"];
+        let properties =
+            &templates[position].document["Resources"][self.resource.id.logical_id().as_str()]["Properties"];
         let described = App::new(templates, self.known, References::Described).evaluate(position, properties);
         let mut sources = BTreeMap::new();
         let written = Node::literal(properties);

@@ -8,18 +8,18 @@ use super::build::is_passed_over;
 use super::identity::is_other_type_of;
 use super::validation::place;
 use super::{Operation, Plan, PlannedResources, Step, is_wanted_in};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
-use crate::name::{Account, Region};
+use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::provider::single_resource_stack::{has_to_remain, is_only_a_note};
 use crate::references::remains::{Address, remains_until_changed};
 use crate::resource_types::facts;
 use crate::schema;
-use crate::state::tree::parts;
 use crate::state::{Record, ResourceState};
 use crate::template::{Imports, StackTree, ValueSources};
 
 /// Whether Cloud Control can find the resource. Values that are not known yet are known when it is looked for.
-fn is_found(step: &Step, account: &Account, region: &Region, physical_id: &str) -> bool {
+fn is_found(step: &Step, account: &Account, region: &Region, physical_id: &PhysicalId) -> bool {
     !step.provisioner.can_import()
         || schema::lookup(&step.type_name).is_none_or(|schema| {
             schema::identifier_of_reference(&schema, account, region, physical_id, &step.desired).is_some()
@@ -31,23 +31,23 @@ fn is_found(step: &Step, account: &Account, region: &Region, physical_id: &str) 
 /// # Errors
 /// Fails if the plan would do anything else to a resource. Then the stack has changed since an
 /// adoption of it was interrupted.
-pub fn adopt(plan: &mut Plan, there: &IndexMap<String, String>) -> Result<()> {
+pub fn adopt(plan: &mut Plan, there: &IndexMap<ResourceAddress, PhysicalId>) -> Result<()> {
     let mut errors = Vec::new();
     for step in &plan.deletes {
-        let id = &step.logical_id;
-        let message = format!("`{id}` is in the state, but CloudFormation does not have it any more");
-        errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, id)));
+        let address = &step.address;
+        let message = format!("`{address}` is in the state, but CloudFormation does not have it any more");
+        errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, address)));
     }
     for step in &mut plan.applies {
-        if let Some(physical_id) = there.get(&step.logical_id) {
+        if let Some(physical_id) = there.get(&step.address) {
             take_over(step, physical_id);
         } else {
-            let message = format!("CloudFormation has no resource for `{}` of the template", step.logical_id);
-            errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, &step.logical_id)));
+            let message = format!("CloudFormation has no resource for `{}` of the template", step.address);
+            errors.push(Error::new(Code::CannotAdopt, message).place(&place(&plan.key, &step.address)));
         }
     }
     let remains = |step: &&Step| {
-        step.identifier.as_ref().is_some_and(|id| has_to_remain(&step.type_name, id, &step.desired))
+        step.identifier.as_ref().is_some_and(|address| has_to_remain(&step.type_name, address, &step.desired))
     };
     let remaining: Vec<&str> = plan.applies.iter().filter(remains).map(|step| step.id.as_str()).collect();
     if !remaining.is_empty() {
@@ -66,7 +66,7 @@ pub(super) fn warning_about_release(step: &Step, record: &Record) -> Option<Stri
     let Some(state) = &step.before else {
         let is_one_way =
             step.operation == Operation::Create && cannot_go_back(&step.type_name, &step.desired);
-        return (is_one_way && record.resources().any(|(_, state)| state.is_imported())).then(|| {
+        return (is_one_way && record.resource_states().any(|(_, state)| state.is_imported())).then(|| {
             format!(
                 "CloudFormation cannot import `{id}` ({}), so `cdkdctl release` is refused as long as the stack has it",
                 step.type_name
@@ -86,25 +86,25 @@ pub(super) fn warning_about_release(step: &Step, record: &Record) -> Option<Stri
 }
 
 /// Whether CloudFormation can neither import a new resource nor make it a second time.
-fn cannot_go_back(type_name: &str, properties: &Value) -> bool {
+fn cannot_go_back(type_name: &ResourceType, properties: &Value) -> bool {
     let can_coexist = facts(type_name).coexists_without.is_some_and(|name| properties.get(name).is_none());
-    has_to_remain(type_name, "", properties) && !can_coexist
+    has_to_remain(type_name, &"".into(), properties) && !can_coexist
 }
 
 /// Warns of remaining resources that have just got another logical id or another stack. CloudFormation cannot follow them.
 pub(super) fn warnings_of_moves(tree: &StackTree<'_>, record: &Record) -> Vec<String> {
-    let warning = |id: &str| {
+    let warning = |id: &ResourceAddress| {
         let address = Address::of(record.view(id)?)?;
-        let (path, logical_id) = parts(id);
-        let stack = tree.stack(path).ok()?.pseudo.stack_id.split('/').nth(1)?;
-        (address != Address { stack, logical_id }).then(|| {
+        let (path, logical_id) = id.parts();
+        let stack = tree.stack(&path).ok()?.pseudo.stack_id.split('/').nth(1)?;
+        (address != Address { stack, logical_id: &logical_id }).then(|| {
             format!(
                 "`{id}` stays in the stack `{}` of CloudFormation as `{}`; `cdkdctl release` is refused until it moves back",
                 address.stack, address.logical_id
             )
         })
     };
-    record.arrivals().filter_map(warning).collect()
+    record.arrived_resources().filter_map(warning).collect()
 }
 
 /// Checks the plan of an adoption: every resource that CloudFormation has is in it, and all values can be known. `there` is that
@@ -117,37 +117,37 @@ pub fn check_adoption(
     record: &Record,
     imports: &dyn Imports,
     plan: &Plan,
-    there: &IndexMap<String, String>,
+    there: &IndexMap<ResourceAddress, PhysicalId>,
 ) -> Result<()> {
-    let is_left_out = |id: &&String| {
-        let resource = tree.resource(id).filter(|(_, resource)| !is_passed_over(resource));
-        resource.is_some() && !is_wanted_in(tree, id)
+    let is_left_out = |address: &&ResourceAddress| {
+        let resource = tree.resource(address).filter(|(_, resource)| !is_passed_over(resource));
+        resource.is_some() && !is_wanted_in(tree, address)
     };
-    let left_out = there.keys().filter(is_left_out).map(|id| {
-        let message = format!("CloudFormation has `{}`, but its condition is false", parts(id).1);
+    let left_out = there.keys().filter(is_left_out).map(|address| {
+        let message = format!("CloudFormation has `{}`, but its condition is false", address.logical_id());
         Error::new(Code::CannotAdopt, message)
             .hint("give the parameters the values with which the stack was deployed")
-            .place(&place(&plan.key, id))
+            .place(&place(&plan.key, address))
     });
     let mut errors: Vec<Error> = left_out.collect();
     let known = ValueSources { resources: &PlannedResources::new(record, plan), imports };
     let steps = plan.applies.iter().filter(|step| !step.provisioner.is_container());
     errors.extend(steps.filter_map(|step| {
-        Some(tree.properties(&step.logical_id, known).err()?.place(&place(&plan.key, &step.logical_id)))
+        Some(tree.properties(&step.address, known).err()?.place(&place(&plan.key, &step.address)))
     }));
     errors.extend(tree.stacks().filter_map(|(path, _)| tree.outputs(path, known).err()));
     Error::all(errors)
 }
 
 /// Turns the step of a resource into its adoption.
-fn take_over(step: &mut Step, physical_id: &str) {
+fn take_over(step: &mut Step, physical_id: &PhysicalId) {
     step.operation = Operation::Adopt;
     step.identifier = Some(physical_id.to_owned());
     step.why.clear();
 }
 
 /// Returns the error for a resource that nobody can look for.
-pub fn no_identifier(id: &str, type_name: &str, physical_id: &str) -> Error {
+pub fn no_identifier(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> Error {
     let message = format!("the identifier of `{id}` ({type_name}) cannot be determined from `{physical_id}`");
     Error::new(Code::CannotAdopt, message)
 }
@@ -161,25 +161,25 @@ pub fn adopt_existing(
     plan: &mut Plan,
     account: &Account,
     record: &Record,
-    existing: &IndexMap<String, String>,
+    existing: &IndexMap<ResourceAddress, PhysicalId>,
 ) -> Result<()> {
     let hint = "leave it out of `adopt`, and write its name or ARN into the app instead";
     let errors = existing.iter().filter_map(|(logical_id, physical_id)| {
-        let place = place(&plan.key, logical_id);
+        let place = place(&plan.key, &logical_id);
         let is_retyped = |state: &ResourceState| {
             plan.step(logical_id).is_ok_and(|step| is_other_type_of(state, &step.type_name, physical_id))
         };
         if let Some(state) = record.view(logical_id).filter(|state| !is_retyped(state)) {
-            let known = state.physical_id();
+            let known = state.id();
             // An earlier run may have taken it over.
             return (known != physical_id).then(|| {
                 let message = format!("`{logical_id}` is already in the state, as `{known}`");
                 Error::new(Code::CannotAdopt, message).place(&place)
             });
         }
-        let names: Vec<&str> = plan.applies.iter().map(|step| step.logical_id.as_str()).collect();
+        let names: Vec<&ResourceAddress> = plan.applies.iter().map(|step| &step.address).collect();
         let near = nearest(logical_id, names).map(|near| format!("did you mean `{near}`?"));
-        let Some(step) = plan.applies.iter_mut().find(|step| step.logical_id == *logical_id) else {
+        let Some(step) = plan.applies.iter_mut().find(|step| step.address == *logical_id) else {
             let error = Error::new(Code::CannotAdopt, format!("the template has no resource `{logical_id}`"));
             return Some(near.into_iter().fold(error, Error::hint));
         };
@@ -216,12 +216,16 @@ pub fn adopt_existing(
 ///
 /// # Errors
 /// Returns `CannotAdopt`.
-pub fn check_id_of_policy(logical_id: &str, properties: &Value, physical_id: &str) -> Result<()> {
+pub fn check_id_of_policy(
+    address: &ResourceAddress,
+    properties: &Value,
+    physical_id: &PhysicalId,
+) -> Result<()> {
     let names_it = |name: &&str| crate::json::strings(&properties[name]).any(|text| text == physical_id);
     if ["Queues", "Topics", "PolicyName"].iter().any(names_it) {
         return Ok(());
     }
     let message =
-        format!("`{physical_id}` is neither a queue or a topic of `{logical_id}`, nor its `PolicyName`");
+        format!("`{physical_id}` is neither a queue or a topic of `{address}`, nor its `PolicyName`");
     Err(Error::new(Code::CannotAdopt, message))
 }

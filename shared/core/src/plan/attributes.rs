@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use super::{Operation, Step};
+use crate::address::ResourceAddress;
 use crate::json;
+use crate::name::ResourceType;
 use crate::resource_types::{decides_stream, facts, is_table_stream};
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath, TypeSchema};
@@ -80,7 +82,7 @@ impl Update {
     }
 
     pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
-        let type_name = state.resource_type();
+        let type_name = state.type_name();
         let before = state.properties();
         let value =
             state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
@@ -129,7 +131,7 @@ impl Update {
 /// What a plan knows of a resource that it creates, also as a replacement.
 #[derive(Clone, Debug)]
 pub(super) struct Creation {
-    type_name: String,
+    type_name: ResourceType,
     /// The desired properties. Unknown parts are replaced by their reason in parentheses.
     desired: Value,
     /// How likely the desired properties are to change before the step, unless they are certain.
@@ -179,7 +181,7 @@ fn changes_arn(step: &Step) -> bool {
 }
 
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.
-fn is_identity(type_name: &str, attribute: &str) -> bool {
+fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
     let path = PropertyPath::new([attribute]);
     let is_fixed = |schema: &TypeSchema| {
         let is_id = attribute.ends_with("Id") || DEFAULTS_OF_VPC.contains(&attribute);

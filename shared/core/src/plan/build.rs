@@ -21,14 +21,15 @@ use super::{
     Operation, Phase, Plan, PropertyChange, RequiredChange, Step, comparable, dependencies_first, nested,
     patch, replacement_policy, typical_seconds, weights, with_stack_tags,
 };
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Error, Result};
+use crate::name::LogicalId;
 use crate::provider::{ProviderKind, Subject, choose, schema_of, single_resource_stack};
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data};
 use crate::schedule::reachable;
 use crate::schema;
 use crate::services;
-use crate::state::tree::{is_inside, parts};
 use crate::state::{Record, Remnant, ResourceState};
 use crate::template::{ChangeLikelihood, Imports, Resource, StackTree, Template, ValueSources};
 use crate::value::{Node, Reason};
@@ -43,7 +44,7 @@ pub fn build(
     tree: &StackTree<'_>,
     record: &Record,
     imports: &dyn Imports,
-    recreate: &[String],
+    recreate: &[ResourceAddress],
 ) -> Result<Plan> {
     build_restoring(tree, record, imports, recreate, None, false)
 }
@@ -56,7 +57,7 @@ pub fn build_restoring(
     tree: &StackTree<'_>,
     record: &Record,
     imports: &dyn Imports,
-    recreate: &[String],
+    recreate: &[ResourceAddress],
     restoration: Option<&Restoration>,
     is_adoption: bool,
 ) -> Result<Plan> {
@@ -79,7 +80,7 @@ pub fn build_restoring(
         pins: Pins { tree, needs: &own, record },
         warnings: RefCell::default(),
     };
-    let key = &tree.stack("")?.key;
+    let key = &tree.stack(&StackPath::ROOT)?.key;
     let mut applies: Vec<Step> = Vec::new();
     let mut unchanged = 0;
     let mut change_likelihoods = BTreeMap::new();
@@ -93,8 +94,8 @@ pub fn build_restoring(
             continue;
         }
         let own = own.get(id).map(Vec::as_slice).unwrap_or_default();
-        let step = if tree.stack(id).is_ok() {
-            planner.nested(id, resource, own, applies.iter().any(|step| is_inside(&step.id, id)))
+        let step = if tree.stack(&id.nested_stack()).is_ok() {
+            planner.nested(id, resource, own, applies.iter().any(|step| step.id.is_inside(id)))
         } else {
             planner.step(id, resource, own, &applies)
         };
@@ -112,14 +113,14 @@ pub fn build_restoring(
                 applies.push(step);
             }
             Ok(None) => unchanged += 1,
-            Err(error) => errors.push(error.place(&place(&stack.key, parts(id).1))),
+            Err(error) => errors.push(error.place(&place(&stack.key, &id.logical_id()))),
         }
     }
     Error::all(errors)?;
     warnings.extend(planner.warnings.take());
     warnings.extend(super::adopt::warnings_of_moves(tree, record));
 
-    let ids: HashSet<String> = applies.iter().map(|step| step.id.clone()).collect();
+    let ids: HashSet<ResourceAddress> = applies.iter().map(|step| step.id.clone()).collect();
     for step in &mut applies {
         if step.provisioner.has_hidden_dependencies() {
             // Its handler may call another function whose code changes.
@@ -141,14 +142,15 @@ pub fn build_restoring(
     warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
     warnings.extend(super::parts::warnings(applies.iter().chain(&deletes)));
     let mut plan = Plan {
-        parameters: tree.parameters("", ValueSources { resources: &planned_values, imports })?,
+        parameters: tree
+            .parameters(&StackPath::ROOT, ValueSources { resources: &planned_values, imports })?,
         nested: nested::stack_ids(tree),
         applies,
         deletes,
         unchanged,
         change_likelihoods,
         lookups: tree.lookups().into(),
-        moved: record.arrivals().map(str::to_owned).collect(),
+        moved_resources: record.arrived_resources().cloned().collect(),
         ..Plan::new(key)
     };
     plan.warnings.extend(warnings);
@@ -162,7 +164,7 @@ pub(super) struct Planner<'p> {
     pub record: &'p Record,
     pub planned_values: &'p PlannedResources<'p>,
     pub imports: &'p dyn Imports,
-    recreate: &'p [String],
+    recreate: &'p [ResourceAddress],
     restoration: Option<&'p Restoration>,
     is_adoption: bool,
     pins: Pins<'p>,
@@ -178,12 +180,13 @@ pub(super) struct Action {
 }
 
 /// Whether the resource with this id stays on record, also in a nested stack (see [`is_wanted`]).
-pub fn is_wanted_in(tree: &StackTree<'_>, id: &str) -> bool {
-    tree.resource(id).is_some_and(|(stack, _)| is_wanted(&stack.template, &stack.conditions, parts(id).1))
+pub fn is_wanted_in(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
+    tree.resource(address)
+        .is_some_and(|(stack, _)| is_wanted(&stack.template, &stack.conditions, &address.logical_id()))
 }
 
 /// Whether a resource stays on record: the template has it, and its condition is true (requirement T6).
-pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &str) -> bool {
+pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logical_id: &LogicalId) -> bool {
     template.resources.get(logical_id).is_some_and(|resource| {
         !is_passed_over(resource)
             && resource.condition.as_ref().is_none_or(|name| conditions.get(name).copied().unwrap_or(false))
@@ -204,11 +207,11 @@ fn warning_of_type(step: &Step) -> Option<String> {
 /// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one.
 fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
     let state =
-        left.before.as_ref().filter(|before| left.id != left.logical_id && Remnant::of(before).is_none())?;
-    let step = applies.iter().find(|step| step.id == left.logical_id && step.type_name == left.type_name)?;
+        left.before.as_ref().filter(|before| left.id != left.address && Remnant::of(before).is_none())?;
+    let step = applies.iter().find(|step| step.id == left.address && step.type_name == left.type_name)?;
     let is_new = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
     (is_new && !step.is_forced() && step.restores.is_none() && step.provisioner.can_import()).then(|| {
-        format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.physical_id())
+        format!("`{}` gets `{}` back, which an earlier deploy has left, if an update can make that fit the template", step.id, state.id())
     })
 }
 
@@ -219,22 +222,28 @@ impl Planner<'_> {
 
     /// Plans the step of a resource, if it needs one. `own` are its dependencies, all in its own stack, and `earlier` are the steps
     /// that are planned so far.
-    fn step(&self, id: &str, resource: &Resource, own: &[String], earlier: &[Step]) -> Result<Option<Step>> {
-        let type_name = resource.type_name.as_str();
+    fn step(
+        &self,
+        address: &ResourceAddress,
+        resource: &Resource,
+        own: &[ResourceAddress],
+        earlier: &[Step],
+    ) -> Result<Option<Step>> {
+        let type_name = &resource.type_name;
         let properties = &resource.properties;
         let schema = &*schema_of(type_name)?;
-        let same_type = self.record.view(id).filter(|state| state.resource_type() == type_name);
+        let same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: same_type });
         self.planned_values.met.set(None);
 
-        let desired = self.tree.properties(id, self.known())?;
+        let desired = self.tree.properties(address, self.known())?;
         check_names(schema, &desired)?;
         let remains = self.is_adoption || same_type.is_some_and(|state| Address::of(state).is_some());
         check_service_only(type_name, &desired, remains)?;
         let as_new_resource = check_service_only(type_name, &desired, self.is_adoption);
         let met_change = self.planned_values.met.get().is_some();
-        let tags = self.tree.tags(parts(id).0, self.known())?;
-        let state = self.record.view(id);
+        let tags = self.tree.tags(&address.stack(), self.known())?;
+        let state = self.record.view(address);
         let unread = self.unread(&desired);
         let is_certain = desired.unknown().is_none();
         let with_unknowns = (!is_certain).then(|| desired.clone());
@@ -256,21 +265,22 @@ impl Planner<'_> {
         let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
         let change = PropertyChange { before: assumed.as_ref().unwrap_or(&before), ..as_stored };
 
-        if let Some(earlier) = self.returning(id, change, is_certain)? {
-            return self.restoring_step(id, resource, provider, desired, earlier).map(Some);
+        if let Some(earlier) = self.returning(address, change, is_certain)? {
+            return self.restoring_step(address, resource, provider, desired, earlier).map(Some);
         }
         let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
                 PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
             });
-        let is_forced = self.recreate.iter().any(|forced| forced == id);
+        let is_forced = self.recreate.iter().any(|forced| forced == address);
         let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
-        let freshness = same_type.and_then(|state| self.freshness(id, state, own, earlier, &is_replaced));
+        let freshness =
+            same_type.and_then(|state| self.freshness(address, state, own, earlier, &is_replaced));
         let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
         let (operation, why) = match state {
             None => (Operation::Create, Vec::new()),
-            Some(state) => match change.plan(state, is_forced, outdated_by)? {
+            Some(state) => match change.plan(state, is_forced, outdated_by.map(String::from))? {
                 RequiredChange::Replace { because } => (Operation::Replace, because),
                 _ if assumed.is_some() => (Operation::Update, schema::changed(&before, &desired)),
                 RequiredChange::Update { changed } => (Operation::Update, changed),
@@ -292,7 +302,7 @@ impl Planner<'_> {
             && state.is_some_and(|state| {
                 let needs_new = |desired: &Value| PropertyChange { desired, ..change }.may_replace(state);
                 let at_worst = || {
-                    let evaluate = || self.tree.properties(id, self.known());
+                    let evaluate = || self.tree.properties(address, self.known());
                     let Ok(worst) =
                         self.planned_values.with_unknown_up_to(ChangeLikelihood::Unexpected, evaluate)
                     else {
@@ -308,7 +318,7 @@ impl Planner<'_> {
                 is_doubtful || if_different || needs_new(&desired) || met_change && at_worst()
             });
         let action = Action { provider, operation, why };
-        let mut step = self.step_of(id, resource, action, desired, self.record.resource(id))?;
+        let mut step = self.step_of(address, resource, action, desired, self.record.resource(address))?;
         if may_replace && let Some(old) = &step.before {
             let given = resource.update_replace_policy;
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
@@ -319,7 +329,7 @@ impl Planner<'_> {
     /// Says what a rollback gives a logical id back. `is_certain` says that all desired values are known.
     fn returning(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         change: PropertyChange<'_>,
         is_certain: bool,
     ) -> Result<Option<&ResourceState>> {
@@ -327,12 +337,12 @@ impl Planner<'_> {
         let refusal = |error: Error| {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
-        let (state, if_it_fits) = match restoration.earlier(id, self.record) {
-            None => match self.record.view(id).filter(|state| restoration.has(id, state)) {
+        let (state, if_it_fits) = match restoration.earlier(address, self.record) {
+            None => match self.record.view(address).filter(|state| restoration.has(address, state)) {
                 Some(current) => (current, None),
                 None => return Ok(None),
             },
-            Some(earlier) if earlier.state().resource_type() != change.schema.type_name => {
+            Some(earlier) if earlier.state().type_name() != change.schema.type_name => {
                 return Ok(None);
             }
             Some(earlier) if !earlier.can_return() => return refusal(cannot_return(earlier.state())),
@@ -342,17 +352,15 @@ impl Planner<'_> {
         match (PropertyChange { before: state.properties(), ..change }).required() {
             RequiredChange::Replace { .. }
                 if is_certain
-                    && restoration.earlier(id, self.record).is_some_and(Earlier::is_dispensable) =>
+                    && restoration.earlier(address, self.record).is_some_and(Earlier::is_dispensable) =>
             {
                 Ok(None)
             }
             RequiredChange::Replace { because } if is_certain => refusal(no_longer_fits(state, &because)),
-            RequiredChange::Replace { because }
-                if if_it_fits.is_some() && holds_data(state.resource_type()) =>
-            {
+            RequiredChange::Replace { because } if if_it_fits.is_some() && holds_data(state.type_name()) => {
                 self.warnings.borrow_mut().push(format!(
-                    "`{}` returns only if {} of `{id}` gets its earlier value, which the deploy will tell",
-                    state.physical_id(),
+                    "`{}` returns only if {} of `{address}` gets its earlier value, which the deploy will tell",
+                    state.id(),
                     because.join(", ")
                 ));
                 Ok(if_it_fits)
@@ -364,28 +372,28 @@ impl Planner<'_> {
     /// Plans the step in which an earlier resource takes the place of the one that a logical id has now, if it has any.
     fn restoring_step(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         resource: &Resource,
         provider: ProviderKind,
         desired: Value,
         earlier: &ResourceState,
     ) -> Result<Step> {
-        let current = self.record.resource(id);
+        let current = self.record.resource(address);
         let action = match current {
             Some(_) => Action { provider, operation: Operation::Replace, why: vec![ROLLBACK.to_owned()] },
             None => Action { provider, operation: Operation::Create, why: Vec::new() },
         };
-        let step = self.step_of(id, resource, action, desired, current)?;
-        Ok(Step { restores: Some(earlier.physical_id().to_owned()), ..step })
+        let step = self.step_of(address, resource, action, desired, current)?;
+        Ok(Step { restores: Some(earlier.id().to_owned()), ..step })
     }
 
     /// Says whether a snapshot has to be made anew for its sources. Returns `None` for other resources, and for a pinned snapshot.
     /// That gets a warning if it is outdated, unless it `is_replaced` for another reason.
     fn freshness(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         state: &ResourceState,
-        own: &[String],
+        own: &[ResourceAddress],
         earlier: &[Step],
         is_replaced: &dyn Fn() -> bool,
     ) -> Option<Freshness> {
@@ -393,11 +401,11 @@ impl Planner<'_> {
         if freshness == Freshness::Current {
             return Some(freshness);
         }
-        let Some(pin) = self.pins.of(id, state, earlier) else { return Some(freshness) };
+        let Some(pin) = self.pins.of(address, state, earlier) else { return Some(freshness) };
         if let Freshness::Outdated(source) = freshness
             && !is_replaced()
         {
-            self.warnings.borrow_mut().push(pin.warning(id, &source));
+            self.warnings.borrow_mut().push(pin.warning(address, &source));
         }
         None
     }
@@ -407,9 +415,9 @@ impl Planner<'_> {
     fn unread(&self, desired: &Node) -> Vec<String> {
         let Node::Map(properties) = desired else { return Vec::new() };
         let is_unread = |reason: &Reason| match reason {
-            Reason::Pending { logical_id, attribute: Some(name) } => {
-                self.planned_values.planned_change(logical_id) != PlannedChange::New
-                    && self.record.view(logical_id).is_some_and(|state| can_be_read(state, name))
+            Reason::Pending { address, attribute: Some(name) } => {
+                self.planned_values.planned_change(address) != PlannedChange::New
+                    && self.record.view(address).is_some_and(|state| can_be_read(state, name))
             }
             _ => false,
         };
@@ -420,7 +428,7 @@ impl Planner<'_> {
     /// Creates a step. The caller sets `needs` and `weight`, which come from the dependency graph.
     pub fn step_of(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         resource: &Resource,
         Action { provider, operation, why }: Action,
         desired: Value,
@@ -451,14 +459,14 @@ impl Planner<'_> {
             _ => deletion_policy(resource.deletion_policy, &resource.type_name, &desired),
         };
         Ok(Step {
-            id: id.to_owned(),
-            stack: self.tree.stack(parts(id).0)?.key.stack.to_string(),
-            logical_id: id.to_owned(),
+            id: address.to_owned(),
+            stack: self.tree.stack(&address.stack())?.key.stack.to_string(),
+            address: address.to_owned(),
             phase: Phase::Apply,
             operation,
             type_name: resource.type_name.clone(),
             provisioner: provider,
-            identifier: state.as_ref().map(|state| state.physical_id().to_owned()),
+            identifier: state.as_ref().map(|state| state.id().to_owned()),
             policy: Some(policy),
             desired,
             before: state,
@@ -478,8 +486,8 @@ impl Planner<'_> {
 }
 
 /// Whether the dependencies or policies on record differ from those in the template, or the record has the resource as a leftover.
-pub fn differs_on_record(state: &ResourceState, resource: &Resource, needs: &[String]) -> bool {
-    !state.dependency_ids().eq(needs.iter().map(String::as_str))
+pub fn differs_on_record(state: &ResourceState, resource: &Resource, needs: &[ResourceAddress]) -> bool {
+    !state.depends_on().eq(needs.iter())
         || state.deletion_policy() != resource.deletion_policy
         || state.update_replace_policy() != resource.update_replace_policy
         || state.failed_delete().is_some()

@@ -1,6 +1,7 @@
 //! Predicts the provider that will get the calls of each step.
 
 use super::{Operation, Plan, Step, patch};
+use crate::name::PhysicalId;
 use crate::provider::{ProviderCall, ProviderKind, Routing, Subject, choose, delete_options, identifiers};
 use crate::secrets::placeholders;
 use crate::state::tree::NESTED;
@@ -18,7 +19,7 @@ impl Plan {
 
 fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
     let state = step.before.as_ref();
-    let type_name = step.type_name.as_str();
+    let type_name = &step.type_name;
     let (operation, body, properties) = match step.operation {
         _ if type_name == NESTED => return None,
         Operation::Create | Operation::Replace => {
@@ -35,14 +36,20 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
         }
         Operation::Adopt | Operation::Note | Operation::Retain => return None,
     };
-    let (_, identifier) = state.and_then(|state| identifiers(state).pop()).unwrap_or_default();
-    let (operation, type_name, identifier, body, state) = match schema::expand(type_name, properties) {
-        Some(parts) => {
-            let part = parts.into_iter().next()?;
-            (services::Operation::Create, part.type_name, "", part.desired, None)
-        }
-        None => (operation, type_name, identifier.as_str(), body, state),
-    };
+    if let Some(parts) = schema::expand(type_name, properties) {
+        let part = parts.into_iter().next()?;
+        let call = ProviderCall {
+            operation: services::Operation::Create,
+            type_name: &part.type_name.into(),
+            identifier: PhysicalId::unknown(),
+            body: &placeholders::lift(&part.desired, None),
+            state: None,
+        };
+        return Some(choose(Subject::Call(routing, call)));
+    }
+
+    let last_resource = state.and_then(|state| identifiers(state).pop());
+    let identifier = last_resource.as_ref().map_or(PhysicalId::unknown(), |(_, identifier)| identifier);
     let body = &placeholders::lift(&body, None);
     Some(choose(Subject::Call(routing, ProviderCall { operation, type_name, identifier, body, state })))
 }

@@ -6,15 +6,14 @@ use crate::state::{Record, ResourceState};
 
 /// Returns what the delete of a resource state does to the data of another resource.
 pub fn on_delete(state: &ResourceState) -> OnDelete {
-    companion(state.resource_type())
+    companion(state.type_name())
         .map_or(OnDelete::KeepsData, |companion| (companion.on_delete)(state.properties()))
 }
 
 /// Whether `state` is that of a companion whose handler works on the resource of `target`.
 pub fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
-    companion(state.resource_type()).is_some_and(|companion| {
-        companion.target_type == target.resource_type()
-            && state.properties()[companion.target] == target.physical_id()
+    companion(state.type_name()).is_some_and(|companion| {
+        companion.target_type == target.type_name() && state.properties()[companion.target] == target.id()
     })
 }
 
@@ -42,7 +41,7 @@ pub(super) fn spare_what_stays(deletes: &mut [Step]) {
 /// Returns the resource that the handler of a companion deletes as a whole.
 pub fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
     let companion =
-        companion(state.resource_type()).filter(|companion| companion.deletes_target(state.properties()))?;
+        companion(state.type_name()).filter(|companion| companion.deletes_target(state.properties()))?;
     Some(ResourceState::new(companion.target_type, state.properties()[companion.target].as_str()?))
 }
 
@@ -50,11 +49,10 @@ pub fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
 pub fn spare_kept_targets(plan: &mut Plan, record: &Record) {
     let is_kept = |target: ResourceState| {
         let is_of_target = |step: &Step| {
-            step.type_name == target.resource_type()
-                && step.identifier.as_deref() == Some(target.physical_id())
+            step.type_name == target.type_name() && step.identifier.as_ref() == Some(target.id())
         };
         let is_own = plan.applies.iter().any(is_of_target)
-            || record.resources().any(|(_, state)| state.has_same_id(&target));
+            || record.resource_states().any(|(_, state)| state.has_same_id(&target));
         is_own && !plan.steps().any(|step| is_of_target(step) && step.removes())
     };
     let spared: Vec<bool> = plan
@@ -92,7 +90,7 @@ mod tests {
         let told = |step: &Step| {
             format!("{} {}{}", step.id, step.operation.name(), if loses_data(step) { "!" } else { "" })
         };
-        let steps = deletes_but(&key("P"), &record, |id| wanted.contains(&id), &retained).unwrap();
+        let steps = deletes_but(&key("P"), &record, |id| wanted.contains(&id.as_str()), &retained).unwrap();
         let mut steps: Vec<String> = steps.iter().map(told).collect();
         steps.sort();
         steps.join(", ")

@@ -7,19 +7,23 @@ use serde_json::Value;
 
 use super::validation::{check_missing_stack, place};
 use super::{Operation, Phase, Plan, Step, companions, dependencies_first, is_wanted_in, nested, weights};
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::forget::forgotten;
 use crate::error::Result;
-use crate::name::{LogicalId, RecordKey};
+use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::{Subject, choose, schema_of};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
-use crate::state::tree::{ancestors, key_of, parts};
 use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
 
 /// Plans the deletes of resource states that are not `wanted` any more, and all pending deletes. Dependents go first.
-pub fn deletes(key: &RecordKey, record: &Record, wanted: impl Fn(&str) -> bool) -> Result<Vec<Step>> {
+pub fn deletes(
+    key: &RecordKey,
+    record: &Record,
+    wanted: impl Fn(&ResourceAddress) -> bool,
+) -> Result<Vec<Step>> {
     deletes_but(key, record, wanted, &Retained::default())
 }
 
@@ -27,7 +31,7 @@ pub fn deletes(key: &RecordKey, record: &Record, wanted: impl Fn(&str) -> bool) 
 pub fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
     let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
     let retained = Retained { listed: &listed, all: false };
-    deletes_but(&tree.stack("")?.key, record, |id| is_wanted_in(tree, id), &retained)
+    deletes_but(&tree.stack(&StackPath::ROOT)?.key, record, |id| is_wanted_in(tree, id), &retained)
 }
 
 /// Plans the destroy of a stack, which deletes everything on record except what is retained.
@@ -49,28 +53,29 @@ pub struct Retained<'r> {
 pub(super) fn deletes_but(
     key: &RecordKey,
     record: &Record,
-    wanted: impl Fn(&str) -> bool,
+    wanted: impl Fn(&ResourceAddress) -> bool,
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
-    let mut gone: IndexMap<String, (String, ResourceState)> = record
-        .resources()
+    let mut gone: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = record
+        .resource_states()
         .filter(|(id, _)| !wanted(id))
         .map(|(id, state)| (id.to_owned(), (id.to_owned(), state.clone())))
         .collect();
     let mut held = HashSet::new();
     for (number, pending) in record.pending_deletes().into_iter().enumerate() {
         // If a resource state has the physical resource again, it is in use (requirements P8, P11).
-        if record.resources().any(|(id, state)| pending.is_held_by(id, state)) {
-            held.insert(format!("{}#{number}", pending.logical_id));
+        if record.resource_states().any(|(id, state)| pending.is_held_by(id, state)) {
+            held.insert(pending.address().pending_delete(number));
         }
-        gone.insert(format!("{}#{number}", pending.logical_id), (pending.logical_id, pending.state));
+        gone.insert(pending.address().pending_delete(number), (pending.address().clone(), pending.state));
     }
     let is_listed =
-        |logical_id: &str| retained.listed.iter().any(|kept| kept.as_str() == parts(logical_id).1);
-    let is_retained_stack =
-        |path: &str| gone.get(path).is_some_and(|(_, state)| is_listed(path) || !is_deleted(state));
-    let is_kept = |logical_id: &str| {
-        retained.all || is_listed(logical_id) || ancestors(logical_id).any(is_retained_stack)
+        |address: &ResourceAddress| retained.listed.iter().any(|kept| kept.as_str() == address.logical_id());
+    let is_retained_stack = |stack: ResourceAddress| {
+        gone.get(&stack).is_some_and(|(_, state)| is_listed(&stack) || !is_deleted(state))
+    };
+    let is_kept = |address: &ResourceAddress| {
+        retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
     };
     let needs = Some(nested::before_delete(record, &gone, true));
     let needs = needs.filter(|needs| dependencies_first(needs).is_ok());
@@ -81,10 +86,10 @@ pub(super) fn deletes_but(
     let weights = weights(&needs, &order, |_| 1);
     let mut steps = Vec::new();
     for id in order.iter().rev() {
-        let Some((logical_id, state)) = gone.get(id) else { continue };
-        let kept = is_kept(logical_id);
+        let Some((address, state)) = gone.get(id) else { continue };
+        let kept = is_kept(address);
         let policy = if kept { DeletionPolicy::Retain } else { policy_of(state) };
-        let has_left = id != logical_id && state.destination().is_some();
+        let has_left = id != address && state.destination().is_some();
         let operation = if held.contains(id) || has_left && !kept {
             Operation::Note
         } else if kept || !is_deleted(state) {
@@ -92,22 +97,22 @@ pub(super) fn deletes_but(
         } else {
             Operation::Delete
         };
-        let type_name = state.resource_type();
+        let type_name = state.type_name();
         let properties = &Value::Null;
         schema_of(type_name)
             .and_then(|_| check_missing_stack(state, operation, properties))
-            .map_err(|error| error.place(&place(key, logical_id)))?;
+            .map_err(|error| error.place(&place(key, address)))?;
         let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
         let dependents = needs.iter().filter(|(_, list)| list.contains(id));
         steps.push(Step {
             id: id.clone(),
-            stack: key_of(key, parts(logical_id).0).stack.to_string(),
-            logical_id: logical_id.clone(),
+            stack: address.stack().record_key(key).stack.to_string(),
+            address: address.clone(),
             phase: Phase::CleanUp,
             operation,
-            type_name: state.resource_type().to_owned(),
+            type_name: state.type_name().to_owned(),
             provisioner,
-            identifier: Some(state.physical_id().to_owned()),
+            identifier: Some(state.id().to_owned()),
             desired: Value::Null,
             before: Some(state.clone()),
             why: Vec::new(),
@@ -133,7 +138,7 @@ pub(super) fn deletes_but(
 /// (requirement P12).
 pub(super) fn deletion_policy(
     given: Option<DeletionPolicy>,
-    type_name: &str,
+    type_name: &ResourceType,
     properties: &Value,
 ) -> DeletionPolicy {
     let default = || match schema::default_deletion_policy(type_name, properties) {
@@ -154,15 +159,15 @@ pub fn policy_of(state: &ResourceState) -> DeletionPolicy {
         // The deploy that creates the resource has failed.
         return DeletionPolicy::Delete;
     }
-    deletion_policy(state.deletion_policy(), state.resource_type(), state.properties())
+    deletion_policy(state.deletion_policy(), state.type_name(), state.properties())
 }
 
 /// Whether a policy deletes a resource of this type. The data may stay in a last snapshot (requirement P12).
-pub fn is_deleting(policy: DeletionPolicy, type_name: &str) -> bool {
+pub fn is_deleting(policy: DeletionPolicy, type_name: &ResourceType) -> bool {
     policy == DeletionPolicy::Delete || policy == DeletionPolicy::Snapshot && takes_snapshot(type_name)
 }
 
 /// Whether the policy of a resource state deletes its resource.
 pub fn is_deleted(state: &ResourceState) -> bool {
-    is_deleting(policy_of(state), state.resource_type())
+    is_deleting(policy_of(state), state.type_name())
 }

@@ -4,7 +4,7 @@ use super::validation::place;
 use super::{Operation, Plan, Step};
 use crate::error::{Code, Error};
 use crate::json;
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, PhysicalId, RecordKey};
 use crate::provider::single_resource_stack::without_attributes;
 use crate::resource_types::facts;
 use crate::schema::properties::{Mistake, mistakes};
@@ -31,8 +31,8 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
             continue;
         }
         let type_name = &step.type_name;
-        let id = &step.logical_id;
-        let before = step.before.as_ref().filter(|state| state.resource_type() == type_name);
+        let address = &step.address;
+        let before = step.before.as_ref().filter(|state| state.type_name() == type_name);
         // AWS has accepted what is on record.
         let accepted = before.map(|state| mistakes(type_name, state.properties())).unwrap_or_default();
         let found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
@@ -51,9 +51,9 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
             };
             if is_strict && is_certain {
                 let error = Error::new(Code::InvalidTemplate, message).hint(hint);
-                findings.errors.push(error.place(&place(&plan.key, id)));
+                findings.errors.push(error.place(&place(&plan.key, address)));
             } else {
-                findings.warnings.push(format!("`{id}`: {message}; {hint}"));
+                findings.warnings.push(format!("`{address}`: {message}; {hint}"));
             }
         }
     }
@@ -66,7 +66,7 @@ pub struct FixedName<'p> {
     pub step: &'p Step,
     pub name: String,
     /// The identifier under which Cloud Control would find a resource of this name.
-    pub identifier: String,
+    pub identifier: PhysicalId,
 }
 
 /// Returns the names that the creates of a plan need. `record` is the one from which the plan was made.
@@ -79,7 +79,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
             && matches!(step.operation, Operation::Create | Operation::Replace)
             && step.restores.is_none()
             && !facts.is_attachment
-            && waiting.iter().all(|left| left.logical_id != step.logical_id);
+            && waiting.iter().all(|left| left.logical_id != step.address);
         let (property, name) = match &schema.name {
             Some(naming) => (naming.property.as_str(), json::scalar(&step.desired[&naming.property])?),
             None => (schema.primary_identifier.last()?.top(), schema::identifier(&schema, &step.desired)?),
@@ -97,7 +97,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
         };
         let is_known = !identifier.contains("(known after");
         let is_needed = is_new && is_name && is_known && !step.before.as_ref().is_some_and(is_kept);
-        is_needed.then_some(FixedName { step, name, identifier })
+        is_needed.then_some(FixedName { step, name, identifier: identifier.into() })
     };
     plan.applies.iter().filter_map(of_step).collect()
 }
@@ -105,7 +105,7 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
 impl FixedName<'_> {
     /// Creates the error for a name that is not free.
     pub fn taken(&self, key: &RecordKey) -> Error {
-        let Step { type_name, logical_id, .. } = self.step;
+        let Step { type_name, address: logical_id, .. } = self.step;
         let hint = format!(
             "choose another name; keep a resource that was only renamed in the app with `--moves auto`; or take over one that \
              belongs to nobody with `--adopt {}:{logical_id}=ID`",

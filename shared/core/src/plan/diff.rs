@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value, json};
 
 use crate::error::{Code, Error, Result};
+use crate::name::ResourceType;
 use crate::resource_types::{facts, is_instruction};
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
 use crate::state::{Record, ResourceState};
@@ -15,7 +16,7 @@ use crate::{json, schema, services};
 /// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
     let mut before = with_converted_fixed_values(state);
-    take_spelling(state.resource_type(), &mut before, || desired.preview());
+    take_spelling(state.type_name(), &mut before, || desired.preview());
     let has_notes = state.own().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
     if !may_differ && !state.may_deviate() {
@@ -39,7 +40,7 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
 }
 
 /// Spells an identifying property as the template does, if both mean the same. A replacement would collide with the resource itself.
-pub fn take_spelling(type_name: &str, before: &mut Cow<'_, Value>, desired: impl FnOnce() -> Value) {
+pub fn take_spelling(type_name: &ResourceType, before: &mut Cow<'_, Value>, desired: impl FnOnce() -> Value) {
     let Some(spelling) = facts(type_name).spelling else { return };
     let name = spelling.property;
     let desired = desired();
@@ -67,7 +68,7 @@ fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
     if !json::strings(recorded).any(has_other_spelling) {
         return Cow::Borrowed(recorded);
     }
-    let schema = schema::lookup(state.resource_type()).unwrap_or_default();
+    let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let mut converted = recorded.clone();
     schema::coerce(&schema, &mut converted);
     let mut properties = recorded.clone();
@@ -206,7 +207,7 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
 }
 
 /// Sends a definition in the form that the template has, instead of the text in the model of AWS.
-fn send_whole_definition(type_name: &str, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
+fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
     let Some((prefix, as_text)) = facts(type_name).definition else { return };
     let is_definition = |name: String| name.starts_with(prefix);
     if !operations.iter().filter_map(patched).any(is_definition)
@@ -268,12 +269,12 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
 }
 
 /// The lists of a type to which other resources add items, such as the policies of a role. Cloud Control sets them as a whole.
-pub fn shared_lists(type_name: &str) -> &'static [&'static str] {
+pub fn shared_lists(type_name: &ResourceType) -> &'static [&'static str] {
     facts(type_name).shared_lists
 }
 
 /// Whether a patch changes a list to which other resources may have added items.
-pub fn changes_shared_list(type_name: &str, patch: &[Value]) -> bool {
+pub fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> bool {
     let is_shared = |name: String| shared_lists(type_name).contains(&name.as_str());
     patch.iter().filter_map(patched).any(is_shared)
 }
@@ -287,15 +288,14 @@ pub fn changes_shared_list(type_name: &str, patch: &[Value]) -> bool {
 pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Value]) -> Result<()> {
     let before = state.properties();
     let items = |model: &Value, name: &str| model[name].as_array().cloned().unwrap_or_default();
-    let is_group = facts(state.resource_type()).has_traffic_rules();
+    let is_group = facts(state.type_name()).has_traffic_rules();
     let same = |one: &Value, other: &Value| match one.get("PolicyName") {
         Some(name) => other.get("PolicyName") == Some(name),
         None if is_group => services::is_same_rule(one, other),
         None => one == other,
     };
     for operation in patch {
-        let name =
-            patched(operation).filter(|name| shared_lists(state.resource_type()).contains(&name.as_str()));
+        let name = patched(operation).filter(|name| shared_lists(state.type_name()).contains(&name.as_str()));
         let Some(name) = name else { continue };
         let mut deployed = items(before, &name);
         let mut wanted = items(operation, "value");
@@ -439,8 +439,8 @@ mod tests {
             json!({"op": "remove", "path": "/Description"}),
         ];
         assert!(
-            changes_shared_list("AWS::IAM::Role", &patch)
-                && !changes_shared_list("AWS::IAM::Role", &patch[2..])
+            changes_shared_list(&"AWS::IAM::Role".into(), &patch)
+                && !changes_shared_list(&"AWS::IAM::Role".into(), &patch[2..])
         );
         let mut role = ResourceState::new("AWS::IAM::Role", "r");
         role.set_properties(before);

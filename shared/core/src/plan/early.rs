@@ -6,18 +6,20 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::Step;
+use crate::address::ResourceAddress;
+use crate::name::{LogicalId, ResourceType};
 use crate::resource_types::facts;
 use crate::schedule::Needs;
 
 /// Whether others can use a resource of this type before AWS has finished it.
-pub fn is_usable_early(type_name: &str) -> bool {
+pub fn is_usable_early(type_name: &ResourceType) -> bool {
     facts(type_name).usable_early_by.is_some()
 }
 
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
-pub fn can_use_early(dependent: &str, needed: &str) -> bool {
+pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
     let others = facts(needed).usable_early_by;
-    others.is_some_and(|others| others.contains(&dependent) || facts(dependent).only_stores_names)
+    others.is_some_and(|others| others.contains(&dependent.as_str()) || facts(dependent).only_stores_names)
 }
 
 /// Returns what each step of a plan waits for, in the order of the steps. `applies` has dependencies first, and
@@ -26,39 +28,43 @@ pub fn can_use_early(dependent: &str, needed: &str) -> bool {
 ///
 /// A step also waits for resources that it needs only through others. The handler of a custom resource may
 /// write to a table whose name its function has got early, so the custom resource waits for the table, too.
-pub fn early_needs(applies: &[Step], depends_on: impl Fn(&str) -> Vec<String>) -> Vec<Needs> {
-    let types: HashMap<&str, &str> =
-        applies.iter().map(|step| (step.id.as_str(), step.type_name.as_str())).collect();
+pub fn early_needs(
+    applies: &[Step],
+    depends_on: impl Fn(&ResourceAddress) -> Vec<ResourceAddress>,
+) -> Vec<Needs> {
+    let types: HashMap<&ResourceAddress, &ResourceType> =
+        applies.iter().map(|step| (&step.id, &step.type_name)).collect();
     // For each step, the resources that AWS may still work on when the step is done.
-    let mut unfinished: HashMap<&str, BTreeSet<&str>> = HashMap::new();
+    let mut unfinished: HashMap<&ResourceAddress, BTreeSet<&ResourceAddress>> = HashMap::new();
     let mut all = Vec::new();
     for step in applies {
-        let named: HashSet<String> = depends_on(&step.id).into_iter().collect();
-        let early = |id: &str| {
-            types.get(id).is_some_and(|needed| can_use_early(&step.type_name, needed)) && !named.contains(id)
+        let named: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
+        let early = |address: &ResourceAddress| {
+            types.get(address).is_some_and(|needed| can_use_early(&step.type_name, needed))
+                && !named.contains(address)
         };
         let mut done = BTreeSet::new();
         let mut usable = BTreeSet::new();
         let mut open = BTreeSet::new();
         for need in &step.needs {
             if early(need) {
-                usable.insert(need.as_str());
-                open.insert(need.as_str());
+                usable.insert(need);
+                open.insert(need);
             } else {
-                done.insert(need.as_str());
+                done.insert(need);
             }
-            for behind in unfinished.get(need.as_str()).into_iter().flatten() {
+            for behind in unfinished.get(need).into_iter().flatten() {
                 if early(behind) {
-                    open.insert(behind)
+                    open.insert(*behind)
                 } else {
-                    done.insert(behind)
+                    done.insert(*behind)
                 };
             }
         }
-        open.retain(|id| !done.contains(id));
-        usable.retain(|id| !done.contains(id));
+        open.retain(|address| !done.contains(address));
+        usable.retain(|address| !done.contains(address));
         unfinished.insert(&step.id, open);
-        let list = |ids: BTreeSet<&str>| ids.into_iter().map(str::to_owned).collect();
+        let list = |ids: BTreeSet<&ResourceAddress>| ids.into_iter().cloned().collect();
         all.push(Needs { done: list(done), usable: list(usable) });
     }
     all
@@ -66,14 +72,18 @@ pub fn early_needs(applies: &[Step], depends_on: impl Fn(&str) -> Vec<String>) -
 
 /// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what
 /// each step waits for, and `exported` which resources have to be finished because their importers cannot wait for them.
-pub fn stabilize_later(applies: &[Step], needs: &[Needs], exported: &BTreeSet<&str>) -> BTreeSet<String> {
-    let awaited: HashSet<&str> = needs.iter().flat_map(|needs| &needs.done).map(String::as_str).collect();
+pub fn stabilize_later(
+    applies: &[Step],
+    needs: &[Needs],
+    exported: &BTreeSet<&LogicalId>,
+) -> BTreeSet<ResourceAddress> {
+    let awaited: HashSet<&ResourceAddress> = needs.iter().flat_map(|needs| &needs.done).collect();
     let ids = applies.iter().filter(|step| {
         facts(&step.type_name).stabilizes_later
-            && !awaited.contains(step.id.as_str())
-            && !exported.contains(step.logical_id.as_str())
+            && !awaited.contains(&step.id)
+            && !exported.iter().any(|logical_id| step.address == logical_id.as_str())
     });
-    ids.map(|step| step.logical_id.clone()).collect()
+    ids.map(|step| step.address.clone()).collect()
 }
 
 #[cfg(test)]
@@ -85,18 +95,18 @@ mod tests {
 
     fn step(id: &str, type_name: &str, needs: &[&str]) -> Step {
         Step {
-            id: id.to_owned(),
+            id: id.into(),
             stack: "Web".to_owned(),
-            logical_id: id.to_owned(),
+            address: id.into(),
             phase: Phase::Apply,
             operation: Operation::Create,
-            type_name: type_name.to_owned(),
+            type_name: type_name.into(),
             provisioner: ProviderKind::CloudControl,
             identifier: None,
             desired: Value::Null,
             before: None,
             why: Vec::new(),
-            needs: needs.iter().map(|need| (*need).to_owned()).collect(),
+            needs: needs.iter().map(|need| (*need).into()).collect(),
             weight: 1,
             policy: None,
             repoints: false,
@@ -125,9 +135,9 @@ mod tests {
             step("Late", "AWS::ElasticLoadBalancingV2::ListenerRule", &["Listener", "Balancer"]),
             step("Site", "AWS::CloudFormation::Stack", &["Listener"]),
         ];
-        let needs = early_needs(&applies, |id| match id {
-            "Service" => vec!["Listener".to_owned()],
-            "Late" => vec!["Balancer".to_owned()],
+        let needs = early_needs(&applies, |id| match id.as_str() {
+            "Service" => vec!["Listener".into()],
+            "Late" => vec!["Balancer".into()],
             _ => Vec::new(),
         });
         let table: [(&str, &[&str], &[&str]); 11] = [
@@ -150,8 +160,8 @@ mod tests {
             assert_eq!(
                 (found.done.as_slice(), found.usable.as_slice()),
                 (
-                    done.iter().map(|id| (*id).to_owned()).collect::<Vec<_>>().as_slice(),
-                    usable.iter().map(|id| (*id).to_owned()).collect::<Vec<_>>().as_slice(),
+                    done.iter().map(|id| (*id).into()).collect::<Vec<_>>().as_slice(),
+                    usable.iter().map(|id| (*id).into()).collect::<Vec<_>>().as_slice(),
                 ),
                 "{id}"
             );
@@ -175,11 +185,11 @@ mod tests {
         for (dependent, named, exported, expected) in table {
             let mut applies = vec![step("Table", "AWS::DynamoDB::Table", &[]), site()];
             applies.extend(dependent.map(|type_name| step("Dependent", type_name, &["Site"])));
-            let needs = early_needs(&applies, |id| match id {
-                "Dependent" => vec![named.to_owned()],
+            let needs = early_needs(&applies, |id| match id.as_str() {
+                "Dependent" => vec![named.into()],
                 _ => Vec::new(),
             });
-            let later = stabilize_later(&applies, &needs, &BTreeSet::from([exported]));
+            let later = stabilize_later(&applies, &needs, &BTreeSet::from([&LogicalId::unchecked(exported)]));
             let expected: &[&str] = if expected { &["Site"] } else { &[] };
             assert_eq!(later.iter().collect::<Vec<_>>(), expected, "{dependent:?}, {named}, {exported}");
         }

@@ -4,18 +4,19 @@
 use serde_json::{Value, json};
 
 use super::diff::pointer;
+use crate::name::ResourceType;
 use crate::resource_types::facts;
 use crate::schema::{changed, patched};
 use crate::services;
 use crate::value::MASK;
 
 /// Whether a patch for this type depends on the model that AWS has.
-pub fn has_refused_echoes(type_name: &str) -> bool {
+pub fn has_refused_echoes(type_name: &ResourceType) -> bool {
     facts(type_name).drop_refused_echoes.is_some()
 }
 
 /// Extends a patch, so that the `live` model loses the values that an update must not repeat.
-pub fn drop_refused_echoes(type_name: &str, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
+pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
     let Some(drop_echoes) = facts(type_name).drop_refused_echoes else { return };
     let sent = services::patched(live, &json!(patch));
     let mut accepted = sent.clone();
@@ -101,7 +102,7 @@ mod tests {
             ),
         ] {
             let mut operations = Vec::new();
-            drop_refused_echoes(type_name, &live, &desired, &mut operations);
+            drop_refused_echoes(&type_name.into(), &live, &desired, &mut operations);
             assert_eq!(services::patched(&live, &json!(operations)), sent, "{type_name}");
         }
     }

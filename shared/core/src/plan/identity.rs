@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::address::ResourceAddress;
+use crate::name::{PhysicalId, ResourceType};
 use crate::resource_types::{facts, is_of_iam};
 use crate::state::ResourceState;
 use crate::value::MASK;
@@ -20,20 +22,20 @@ pub struct ResourceIdentity {
 }
 
 /// Returns the same name for all types that can stand for one physical resource, such as a table and a global table.
-pub fn kind_of(type_name: &str) -> &str {
+pub fn kind_of(type_name: &ResourceType) -> &str {
     facts(type_name).same_as.unwrap_or(type_name)
 }
 
 /// Whether a physical id means the resource of a state, under another type than that has.
-pub fn is_other_type_of(state: &ResourceState, type_name: &str, physical_id: &str) -> bool {
-    state.resource_type() != type_name
-        && kind_of(state.resource_type()) == kind_of(type_name)
-        && state.physical_id() == physical_id
+pub fn is_other_type_of(state: &ResourceState, type_name: &ResourceType, physical_id: &PhysicalId) -> bool {
+    state.type_name() != type_name
+        && kind_of(state.type_name()) == kind_of(type_name)
+        && state.id() == physical_id
 }
 
 impl ResourceIdentity {
     /// Returns the identity of a resource. Returns `None` if only its create will tell.
-    pub fn of(type_name: &str, identifier: Option<&str>, properties: &Value) -> Option<Self> {
+    pub fn of(type_name: &ResourceType, identifier: Option<&PhysicalId>, properties: &Value) -> Option<Self> {
         let facts = facts(type_name);
         // The stored form of a secret does not tell whether two are the same.
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
@@ -42,7 +44,7 @@ impl ResourceIdentity {
         let mut name = values
             .filter(|values| !values.is_empty())
             .map(|values| values.join("|"))
-            .or(identifier.map(str::to_owned))?;
+            .or(identifier.cloned().map(String::from))?;
         if let Some(scope) = facts.hidden_scope(properties) {
             name = format!("{scope}|{name}");
         }
@@ -56,7 +58,7 @@ impl ResourceIdentity {
 
     /// Whether the resource is named after a resource on record, as a policy is after its role.
     pub fn belongs_to(&self, parent: &ResourceState) -> bool {
-        self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.physical_id()))
+        self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.id()))
     }
 
     /// Whether the resource is the same in all regions.
@@ -74,22 +76,22 @@ impl ResourceIdentity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PhysicalResource {
     pub identity: ResourceIdentity,
-    pub type_name: String,
-    pub identifier: String,
+    pub type_name: ResourceType,
+    pub identifier: PhysicalId,
 }
 
 /// Returns the physical resource that a resource state names, or its parts.
-pub fn physical_resources(logical_id: &str, state: &ResourceState) -> Vec<PhysicalResource> {
+pub fn physical_resources(address: &ResourceAddress, state: &ResourceState) -> Vec<PhysicalResource> {
     let properties = state.properties();
-    let physical = |(type_name, identifier): (String, String)| {
+    let physical = |(type_name, identifier): (ResourceType, PhysicalId)| {
         // Handlers may give several custom resources the same physical id, and delete each of them.
         let name = if schema::is_custom(&type_name) {
-            format!("{logical_id}|{identifier}")
+            format!("{address}|{identifier}")
         } else {
-            identifier.clone()
+            identifier.to_string()
         };
         Some(PhysicalResource {
-            identity: ResourceIdentity::of(&type_name, Some(&name), properties)?,
+            identity: ResourceIdentity::of(&type_name, Some(PhysicalId::borrowed(&name)), properties)?,
             type_name,
             identifier,
         })
@@ -101,25 +103,25 @@ pub fn physical_resources(logical_id: &str, state: &ResourceState) -> Vec<Physic
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
     pub identity: ResourceIdentity,
-    pub type_name: String,
-    pub identifier: Option<String>,
+    pub type_name: ResourceType,
+    pub identifier: Option<PhysicalId>,
     pub properties: Value,
 }
 
 impl Described {
-    pub(crate) fn of(type_name: &str, properties: Value) -> Option<Self> {
-        let identifier = schema::identifier(&*schema::lookup(type_name)?, &properties);
-        let identity = ResourceIdentity::of(type_name, identifier.as_deref(), &properties)?;
+    pub(crate) fn of(type_name: &ResourceType, properties: Value) -> Option<Self> {
+        let identifier = schema::identifier(&*schema::lookup(type_name)?, &properties).map(PhysicalId::from);
+        let identity = ResourceIdentity::of(type_name, identifier.as_ref(), &properties)?;
         Some(Self { identity, type_name: type_name.to_owned(), identifier, properties })
     }
 }
 
 /// Returns the physical resources that make up a resource with these properties, as far as the properties
 /// tell.
-pub fn described(type_name: &str, properties: &Value) -> Vec<Described> {
+pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described> {
     match schema::expand(type_name, properties) {
         Some(parts) => {
-            parts.into_iter().filter_map(|part| Described::of(part.type_name, part.desired)).collect()
+            parts.into_iter().filter_map(|part| Described::of(&part.type_name.into(), part.desired)).collect()
         }
         None => Described::of(type_name, properties.clone()).into_iter().collect(),
     }
@@ -128,33 +130,33 @@ pub fn described(type_name: &str, properties: &Value) -> Vec<Described> {
 /// Returns the attachments that a resource has in a list if it has these properties, such as the policies of
 /// a role.
 pub fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
-    let Some(embedded) = &facts(state.resource_type()).embedded else { return Vec::new() };
+    let Some(embedded) = &facts(state.type_name()).embedded else { return Vec::new() };
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
     let describe = |item: &Value| {
         let mut item = item.clone();
-        item[embedded.parent] = json!(state.physical_id());
-        Described::of(embedded.type_name, item)
+        item[embedded.parent] = json!(state.id());
+        Described::of(&embedded.type_name.into(), item)
     };
     items.filter_map(describe).collect()
 }
 
 /// Returns all physical resources that a resource state stands for, also those that a failed update may have
 /// added.
-pub fn identities(logical_id: &str, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
+pub fn identities(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let lists =
         [state.properties(), &attempted].into_iter().flat_map(|properties| embedded(state, properties));
-    let own = physical_resources(logical_id, state).into_iter().map(|physical| physical.identity);
+    let own = physical_resources(address, state).into_iter().map(|physical| physical.identity);
     own.chain(lists.map(|list| list.identity)).collect()
 }
 
 /// Whether a text in some properties is a physical id, or an ARN that ends with it.
-pub fn names(properties: &Value, physical_id: &str) -> bool {
+pub fn names(properties: &Value, physical_id: &PhysicalId) -> bool {
     match properties {
         Value::Object(members) => members.values().any(|member| names(member, physical_id)),
         Value::Array(items) => items.iter().any(|item| names(item, physical_id)),
         Value::String(text) => text
-            .strip_suffix(physical_id)
+            .strip_suffix(physical_id.as_str())
             .is_some_and(|before| before.is_empty() || before.ends_with([':', '/'])),
         _ => false,
     }
@@ -167,7 +169,7 @@ mod tests {
     fn of(type_name: &str, id: &str, properties: Value) -> BTreeSet<ResourceIdentity> {
         let mut state = ResourceState::new(type_name, id);
         state.set_properties(properties);
-        identities("Any", &state)
+        identities(&"Any".into(), &state)
     }
 
     #[test]

@@ -3,16 +3,17 @@
 
 use serde_json::Value;
 
+use crate::name::ResourceType;
 use crate::resource_types::facts;
 use crate::{json, schema};
 
 /// Whether a patch sets a property that AWS never lowers.
-pub fn sets_any(type_name: &str, patch: &[Value]) -> bool {
+pub fn sets_any(type_name: &ResourceType, patch: &[Value]) -> bool {
     patch.iter().filter_map(schema::patched).any(|name| facts(type_name).only_grows.contains(&name.as_str()))
 }
 
 /// Returns the property that an operation of a patch would lower, although AWS refuses that.
-pub fn lowered(type_name: &str, live: &Value, operation: &Value) -> Option<String> {
+pub fn lowered(type_name: &ResourceType, live: &Value, operation: &Value) -> Option<String> {
     let name =
         schema::patched(operation).filter(|name| facts(type_name).only_grows.contains(&name.as_str()))?;
 
@@ -41,7 +42,8 @@ mod tests {
             ("8.0.mysql_aurora.3.08.0", "8.0.mysql_aurora.3.04.1", true),
         ] {
             let operation = json!({ "op": "add", "path": "/EngineVersion", "value": wanted });
-            let found = lowered("AWS::RDS::DBInstance", &json!({ "EngineVersion": live }), &operation);
+            let found =
+                lowered(&"AWS::RDS::DBInstance".into(), &json!({ "EngineVersion": live }), &operation);
             assert_eq!(found.is_some(), is_lowered, "{live} to {wanted}");
         }
     }

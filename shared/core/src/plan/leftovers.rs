@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::restoration::{Restoration, identity_of};
 use super::{Operation, Step};
+use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::schedule::reachable;
-use crate::state::tree::parts;
 use crate::state::{Record, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::text::quoted;
@@ -26,15 +26,15 @@ pub struct SparedLeftovers {
 impl SparedLeftovers {
     /// Spares all leftovers among the deletes of a plan, and gives up those with one of the `names`.
     pub fn all(deletes: &[Step], record: &Record, names: &[String]) -> Self {
-        let unwanted = record.deploy().unwrap_or_default().left_over;
+        let deploy = record.deploy().unwrap_or_default();
         let stuck = stuck(deletes);
 
         let mut spared = Self::default();
         for step in deletes.iter().filter(|step| !step.lets_go()) {
             let Some(state) = &step.before else { continue };
-            if names.iter().any(|name| is_called(&step.logical_id, state, name)) {
+            if names.iter().any(|name| is_called(&step.address, state, name)) {
                 spared.given_up.insert(key_of(step));
-            } else if step.id != step.logical_id || unwanted.contains(&step.id) || stuck.contains(&step.id) {
+            } else if step.id != step.address || deploy.has_left_over(&step.id) || stuck.contains(&step.id) {
                 spared.postponed.insert(key_of(step));
             }
         }
@@ -56,8 +56,8 @@ impl SparedLeftovers {
         Self { postponed: steps.map(key_of).collect(), ..Self::default() }
     }
 
-    pub fn has(&self, id: &str, state: &ResourceState) -> bool {
-        [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(id, state)))
+    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(address, state)))
     }
 
     pub fn apply(&self, deletes: &mut Vec<Step>) {
@@ -75,38 +75,33 @@ impl SparedLeftovers {
 
 /// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.
 fn key_of(step: &Step) -> String {
-    step.before.as_ref().map(|state| key(&step.logical_id, state)).unwrap_or_default()
+    step.before.as_ref().map(|state| key(&step.address, state)).unwrap_or_default()
 }
 
-fn key(id: &str, state: &ResourceState) -> String {
-    format!("{id} {}", identity_of(state))
+fn key(address: &ResourceAddress, state: &ResourceState) -> String {
+    format!("{address} {}", identity_of(state))
 }
 
 /// Whether a name is the physical id or the logical id of a resource.
-pub fn is_called(id: &str, state: &ResourceState, name: &str) -> bool {
-    name == state.physical_id() || name == parts(id).1
+pub fn is_called(address: &ResourceAddress, state: &ResourceState, name: &str) -> bool {
+    name == state.id() || name == address.logical_id()
 }
 
 /// Returns the ids of the deletes that have failed before, and of those that wait for them.
-pub fn stuck(deletes: &[Step]) -> BTreeSet<String> {
+pub fn stuck(deletes: &[Step]) -> BTreeSet<ResourceAddress> {
     with_waiting(deletes, |state| state.failed_delete().is_some())
 }
 
 /// Returns the ids of the deletes of some resources, and of those that wait for them.
-fn with_waiting(deletes: &[Step], is_meant: impl Fn(&ResourceState) -> bool) -> BTreeSet<String> {
+fn with_waiting(deletes: &[Step], is_meant: impl Fn(&ResourceState) -> bool) -> BTreeSet<ResourceAddress> {
     let meant = deletes.iter().filter(|step| step.before.as_ref().is_some_and(&is_meant));
-    let waiting_for = |id: &String| {
-        deletes.iter().filter(|step| step.needs.contains(id)).map(|step| step.id.clone()).collect()
+    let waiting_for = |address: &ResourceAddress| {
+        deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
     };
     reachable(meant.map(|step| step.id.clone()), waiting_for).into_iter().collect()
 }
 
 /// Returns the command with which a stack gives up a leftover.
 pub fn release_command(key: &RecordKey, state: &ResourceState) -> String {
-    format!(
-        "cdkdctl release {} --region {} --resource {}",
-        key.stack,
-        key.region,
-        quoted(state.physical_id())
-    )
+    format!("cdkdctl release {} --region {} --resource {}", key.stack, key.region, quoted(state.id()))
 }

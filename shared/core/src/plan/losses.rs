@@ -15,7 +15,7 @@ pub fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may leave a store in AWS, while the app gets an empty one in its place.
 pub fn abandons_data(step: &Step) -> bool {
-    let is_store = step.before.as_ref().is_some_and(|state| holds_data_of_app(state.resource_type()));
+    let is_store = step.before.as_ref().is_some_and(|state| holds_data_of_app(state.type_name()));
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
     step.has_empty_successor || is_store && is_replaced && step.retains()
 }
@@ -28,7 +28,7 @@ pub fn gives_up_store(step: &Step) -> bool {
 /// Returns the resource with data that a step replaces because the template gives its logical id another type.
 pub fn retyped_store(step: &Step) -> Option<&ResourceState> {
     let old = step.before.as_ref()?;
-    let is_retyped = step.operation == Operation::Replace && old.resource_type() != step.type_name;
+    let is_retyped = step.operation == Operation::Replace && old.type_name() != step.type_name;
     (is_retyped && loses_data(step) && !step.has_empty_successor).then_some(old)
 }
 
@@ -43,9 +43,9 @@ pub fn destroys_data(step: &Step) -> bool {
             && !companion.has_same_target(&state.last_sent().preview(), &step.desired);
         return is_redirected || step.operation == Operation::Delete && effect != OnDelete::KeepsData;
     }
-    let is_remnant = |state: &ResourceState| step.id != step.logical_id && Remnant::of(state).is_some();
+    let is_remnant = |state: &ResourceState| step.id != step.address && Remnant::of(state).is_some();
     let has_data =
-        step.before.as_ref().is_some_and(|state| holds_data(state.resource_type()) && !is_remnant(state));
+        step.before.as_ref().is_some_and(|state| holds_data(state.type_name()) && !is_remnant(state));
     has_data && step.removes() && !step.retains()
 }
 
@@ -61,7 +61,7 @@ pub fn breaks_protection(step: &Step) -> bool {
     is_protected
         && is_foreseeable
         && !only_looks
-        && step.id == step.logical_id
+        && step.id == step.address
         && step.removes()
         && !step.retains()
 }
@@ -85,7 +85,7 @@ pub fn is_left_to_aws(step: &Step) -> bool {
 
 /// Whether a resource is a custom resource whose delete may empty another one.
 pub fn deletes_data(state: &ResourceState) -> bool {
-    companion(state.resource_type()).is_some() && on_delete(state) != OnDelete::KeepsData
+    companion(state.type_name()).is_some() && on_delete(state) != OnDelete::KeepsData
 }
 
 /// Whether a step may destroy the data that a move has just kept. `record` is the one from which the step was planned.
@@ -98,13 +98,13 @@ pub fn undoes_move(step: &Step, record: &Record) -> bool {
     if step.phase != Phase::CleanUp || step.operation != Operation::Delete {
         return false;
     }
-    if !schema::is_custom(state.resource_type()) {
-        return step.id == step.logical_id && state.arrival().is_some() && destroys_data(step);
+    if !schema::is_custom(state.type_name()) {
+        return step.id == step.address && state.arrival().is_some() && destroys_data(step);
     }
-    if companion(state.resource_type()).is_some() && !destroys_data(step) {
+    if companion(state.type_name()).is_some() && !destroys_data(step) {
         return false;
     }
-    let arrived = record.arrivals().filter_map(|id| record.resource(id));
+    let arrived = record.arrived_resources().filter_map(|id| record.resource(id));
     let mut moved = arrived.chain(record.departures().into_iter().map(|(left, _)| left.state));
-    moved.any(|moved| holds_data(moved.resource_type()) && names(state.properties(), moved.physical_id()))
+    moved.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))
 }

@@ -83,7 +83,7 @@ pub(super) fn has_mask(text: &str) -> bool {
 
 /// Returns the masked attributes that AWS can tell again. Earlier versions of cdkd have masked whatever matched any secret of the stack.
 pub fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
 
     let mut names = Vec::new();
@@ -108,7 +108,7 @@ pub fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Acc
         let (Some(masked), Some(value)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
         let is_visible = |text: &str| {
             is_arn(text)
-                || state.physical_id().contains(text)
+                || state.id().contains(text)
                 || json::strings(masked).any(|known| without_place(known) == without_place(text))
         };
         if !has_secrets || !value.is_number() && json::strings(value).all(is_visible) {

@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::masked::has_mask;
+use crate::address::ResourceAddress;
 use crate::json;
 use crate::provider::{Subject, choose};
 use crate::secrets::attribute_store::named_in;
 use crate::secrets::dynamic_reference::stored_pieces;
 use crate::secrets::pattern::Pattern;
-use crate::state::tree::parts;
 use crate::state::{Record, ResourceState};
 use crate::template::Template;
 use crate::value::Node;
 
 /// The restored responses of a stack, by the ids of their resources.
-pub type RestoredResponses = BTreeMap<String, RestoredResponse>;
+pub type RestoredResponses = BTreeMap<ResourceAddress, RestoredResponse>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoredResponse {
@@ -39,12 +39,12 @@ impl RestoredResponse {
 
 /// Finds out what the masks in the response of a resource stand for. If that has no secret, the healed state is returned too.
 pub fn restore(
-    id: &str,
+    address: &ResourceAddress,
     record: &Record,
     template: Option<&Template>,
 ) -> Option<(RestoredResponse, Option<ResourceState>)> {
-    let restored = restored_attributes(id, record, template)?;
-    let mut state = record.resource(id)?;
+    let restored = restored_attributes(address, record, template)?;
+    let mut state = record.resource(address)?;
     let response = RestoredResponse {
         answered: state.own().answered.get().cloned(),
         attributes: restored.to_document(),
@@ -65,15 +65,21 @@ struct Use<'u> {
     recorded: &'u Value,
 }
 
-fn restored_attributes(id: &str, record: &Record, template: Option<&Template>) -> Option<Node> {
-    let state = record.view(id).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
+fn restored_attributes(
+    address: &ResourceAddress,
+    record: &Record,
+    template: Option<&Template>,
+) -> Option<Node> {
+    let state = record.view(address).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
     let attributes =
         state.stored_attributes().filter(|attributes| json::strings(attributes).any(has_mask))?;
-    let (path, logical_id) = parts(id);
+    let (path, logical_id) = address.parts();
 
     let mut uses = Vec::new();
-    for (user, state) in record.resources().filter(|(_, user)| user.dependency_ids().any(|need| need == id)) {
-        let resource = template.and_then(|template| template.resources.get(parts(user).1));
+    for (user, state) in
+        record.resource_states().filter(|(_, user)| user.depends_on().any(|need| need == address))
+    {
+        let resource = template.and_then(|template| template.resources.get(&user.logical_id()));
         uses.push(Use {
             expression: resource.map_or(&Value::Null, |resource| &resource.properties),
             recorded: state.properties(),

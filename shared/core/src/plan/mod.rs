@@ -82,8 +82,9 @@ pub use tags::{
 };
 pub use validation::{check_service_only, check_types};
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, PhysicalId, RecordKey, ResourceType};
 use crate::provider::ProviderKind;
 use crate::references::dependents::UntracedValue;
 use crate::references::imported::Imported;
@@ -134,23 +135,23 @@ pub enum Phase {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored plan")]
 pub struct Step {
-    /// The id is unique in the plan. It is the logical id, or `LogicalId#n` for a pending delete.
-    pub id: String,
+    /// The id is unique in the plan. It is the address, with a number such as `Queue#1` for a pending delete.
+    pub id: ResourceAddress,
     /// The stack or nested stack that the resource belongs to.
     pub stack: String,
-    /// In a nested stack, the path of the stack comes first: `Child~Queue`.
-    pub logical_id: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
     pub phase: Phase,
     pub operation: Operation,
     #[serde(rename = "type")]
-    pub type_name: String,
+    pub type_name: ResourceType,
     /// The provider of the resource as a whole.
     pub provisioner: ProviderKind,
     /// Who makes the calls of the step, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<ProviderKind>,
     /// The physical id on record.
-    pub identifier: Option<String>,
+    pub identifier: Option<PhysicalId>,
     /// The desired properties in stored form. Unknown parts are replaced by their reason in parentheses.
     pub desired: Value,
     /// The resource state on record before the step.
@@ -158,7 +159,7 @@ pub struct Step {
     /// The paths of the properties that differ. For a replacement, these are the ones that force it.
     pub why: Vec<String>,
     /// The ids of the steps that come before this one.
-    pub needs: Vec<String>,
+    pub needs: Vec<ResourceAddress>,
     /// The length of the longest chain of resources that waits for this one. The critical path goes first.
     pub weight: u64,
     /// What happens to the resource when it is deleted, or to the old one when it is replaced.
@@ -175,10 +176,10 @@ pub struct Step {
     pub refuses_replacement: bool,
     /// In a rollback, the physical id of the resource that [returns](restoration) instead of a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restores: Option<String>,
+    pub restores: Option<PhysicalId>,
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (requirement E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub exports: Vec<String>,
+    pub exports: Vec<ExportName>,
     /// Whether the step may delete a resource that other stacks may hold (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
@@ -227,7 +228,7 @@ pub struct Plan {
     pub key: RecordKey,
     pub parameters: BoundParameters,
     /// The `AWS::StackId` of each nested stack, by its path.
-    pub nested: IndexMap<String, String>,
+    pub nested: IndexMap<StackPath, String>,
     /// The steps that create, update, replace, check or note a resource. Dependencies come first.
     pub applies: Vec<Step>,
     /// The steps that delete or retain a resource. Dependents come first.
@@ -235,7 +236,7 @@ pub struct Plan {
     /// The number of resources that stay as they are.
     pub unchanged: usize,
     /// For each step that was planned with values which may still change, how likely the least stable one is to. It is not stored.
-    pub change_likelihoods: BTreeMap<String, ChangeLikelihood>,
+    pub change_likelihoods: BTreeMap<ResourceAddress, ChangeLikelihood>,
     /// What the stack reads from other stacks, with the values.
     pub imports: Imported,
     /// The facts about the account that were looked up.
@@ -243,18 +244,20 @@ pub struct Plan {
     /// Whether outputs or exports differ from those on record and have to be published.
     pub publishes: bool,
     /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
-    pub kept: Vec<String>,
+    pub stored_templates: Vec<StackPath>,
     /// The exports that stay until the clean-up, because stacks that this run deploys later import them.
-    pub held: Vec<String>,
-    /// The exports and steps through which other stacks of the run may hold a resource that is to be deleted, until they are deployed.
-    pub replaced: Vec<String>,
+    pub exports_kept_until_clean_up: Vec<ExportName>,
+    /// The exports through which other stacks of the run may hold a resource that is to be deleted, until they are deployed.
+    pub exports_of_replaced: Vec<ExportName>,
+    /// The steps that replace a resource which other stacks of the run may hold in another way.
+    pub steps_replacing_held: Vec<ResourceAddress>,
     /// The values of exports that stay on record when they change.
     pub untraced: Vec<UntracedValue>,
     /// Where the values on record seem to come from, if the record does not say.
     pub inferred: Provenances,
     pub restored_responses: masked_responses::RestoredResponses,
-    /// The ids of the resources that were moved here, by this run or by one that has not succeeded.
-    pub moved: Vec<String>,
+    /// The resources that were moved here, by this run or by one that has not succeeded.
+    pub moved_resources: Vec<ResourceAddress>,
     /// What happens to the proxy stack, if the stack has one or gets one.
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
@@ -269,7 +272,7 @@ pub struct Plan {
     /// If later stacks start early, the outputs and exports that they want as soon as possible (requirement P37).
     pub offers: Option<BTreeSet<String>>,
     /// If the stack has started early, when its turn has come.
-    pub early_until: Option<Timestamp>,
+    pub turn_started_at: Option<Timestamp>,
     pub warnings: Vec<String>,
 }
 
@@ -287,13 +290,14 @@ impl Plan {
             imports: Imported::default(),
             lookups: LookupResults::default(),
             publishes: false,
-            kept: Vec::new(),
-            held: Vec::new(),
-            replaced: Vec::new(),
+            stored_templates: Vec::new(),
+            exports_kept_until_clean_up: Vec::new(),
+            exports_of_replaced: Vec::new(),
+            steps_replacing_held: Vec::new(),
             untraced: Vec::new(),
             inferred: Provenances::new(),
             restored_responses: BTreeMap::new(),
-            moved: Vec::new(),
+            moved_resources: Vec::new(),
             proxy: None,
             retired: RetiredExports::new(),
             taken_back: BTreeMap::new(),
@@ -301,16 +305,16 @@ impl Plan {
             follows_permissions: false,
             awaits_dependents: false,
             offers: None,
-            early_until: None,
+            turn_started_at: None,
             warnings: Vec::new(),
         }
     }
 
     /// Returns the step with an id.
-    pub fn step(&self, id: &str) -> Result<&Step> {
+    pub fn step(&self, address: &ResourceAddress) -> Result<&Step> {
         self.steps()
-            .find(|step| step.id == id)
-            .ok_or_else(|| Error::new(Code::InternalError, format!("the plan has no step `{id}`")))
+            .find(|step| step.id == address)
+            .ok_or_else(|| Error::new(Code::InternalError, format!("the plan has no step `{address}`")))
     }
 
     /// Counts what the steps are to do.
@@ -320,17 +324,21 @@ impl Plan {
 
     /// Returns the number of resources that neither have a step nor move.
     pub fn unchanged_in_place(&self) -> usize {
-        let only_move = self.moved.iter().filter(|id| self.applies.iter().all(|step| step.id != **id));
+        let only_move =
+            self.moved_resources.iter().filter(|id| self.applies.iter().all(|step| step.id != **id));
         self.unchanged.saturating_sub(only_move.count())
     }
 
     /// Counts steps by their operations. A step without one has changed nothing.
     pub(crate) fn count<'s>(&self, steps: impl Iterator<Item = (&'s Step, Option<Operation>)>) -> Counts {
-        let mut counts =
-            Counts { unchanged: self.unchanged_in_place(), r#move: self.moved.len(), ..Counts::default() };
+        let mut counts = Counts {
+            unchanged: self.unchanged_in_place(),
+            r#move: self.moved_resources.len(),
+            ..Counts::default()
+        };
         for (step, operation) in steps {
             *match operation {
-                None if self.moved.contains(&step.id) => continue,
+                None if self.moved_resources.contains(&step.id) => continue,
                 None => &mut counts.unchanged,
                 Some(Operation::Create) => &mut counts.create,
                 Some(Operation::Adopt) => &mut counts.adopt,
@@ -385,6 +393,16 @@ impl Step {
         })
     }
 
+    /// Returns the physical id of the resource that exists before the step.
+    ///
+    /// # Errors
+    /// Returns `InternalError` for a create, which has none.
+    pub fn existing_id(&self) -> Result<&PhysicalId> {
+        self.identifier.as_ref().ok_or_else(|| {
+            Error::new(Code::InternalError, format!("the step `{}` has no physical id", self.id))
+        })
+    }
+
     /// Whether the step replaces its resource although no property asks for that.
     pub fn is_forced(&self) -> bool {
         self.why == [FORCED]
@@ -419,6 +437,6 @@ impl Step {
 
     /// Returns the physical resource that a delete step deletes.
     pub fn pending(&self) -> Option<PendingDelete> {
-        Some(PendingDelete { logical_id: self.logical_id.clone(), state: self.before.clone()? })
+        Some(PendingDelete::new(&self.address, self.before.clone()?))
     }
 }

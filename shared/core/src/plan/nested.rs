@@ -10,28 +10,29 @@ use serde_json::{Map, Value};
 
 use super::build::{Action, Planner, differs_on_record};
 use super::{Operation, Step};
+use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, RecordKey, ResourceType};
 use crate::provider::ProviderKind;
 use crate::schema::changed;
-use crate::state::tree::{NESTED, ancestors, is_inside, parts};
+use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 use crate::template::{Resource, StackTree};
 
 /// Returns the dependencies of each resource in the whole tree. `own` has those within its own stack.
 pub(super) fn graph(
     tree: &StackTree<'_>,
-    own: &IndexMap<String, Vec<String>>,
-) -> IndexMap<String, Vec<String>> {
+    own: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
     own.iter()
         .map(|(id, needs)| {
             let mut needs = needs.clone();
-            for path in ancestors(id) {
-                needs.extend(own.get(path).into_iter().flatten().cloned());
+            for path in id.ancestors() {
+                needs.extend(own.get(&path).into_iter().flatten().cloned());
             }
-            if tree.stack(id).is_ok() {
-                needs.extend(own.keys().filter(|other| parts(other).0 == id).cloned());
+            if tree.stack(&id.nested_stack()).is_ok() {
+                needs.extend(own.keys().filter(|other| other.stack() == id.nested_stack()).cloned());
             }
             (id.clone(), needs)
         })
@@ -39,16 +40,16 @@ pub(super) fn graph(
 }
 
 /// Returns the `AWS::StackId` of each nested stack, by path.
-pub(super) fn stack_ids(tree: &StackTree<'_>) -> IndexMap<String, String> {
+pub(super) fn stack_ids(tree: &StackTree<'_>) -> IndexMap<StackPath, String> {
     tree.stacks()
-        .filter(|(path, _)| !path.is_empty())
+        .filter(|(path, _)| !path.is_root())
         .map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()))
         .collect()
 }
 
 /// Refuses to replace a resource by a nested stack, or the reverse, because a nested stack consists of many
 /// resources.
-pub(super) fn check_type(before: &str, after: &str) -> Result<()> {
+pub(super) fn check_type(before: &ResourceType, after: &ResourceType) -> Result<()> {
     // A handler may answer with the same physical id, and the clean-up would then delete what is in use. CloudFormation refuses
     // every change of a type.
     let is_renamed = crate::schema::is_custom(before) && crate::schema::is_custom(after);
@@ -75,23 +76,23 @@ impl Planner<'_> {
     /// resources in it.
     pub fn nested(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         resource: &Resource,
-        own: &[String],
+        own: &[ResourceAddress],
         inside: bool,
     ) -> Result<Option<Step>> {
         self.planned_values.met.set(None);
-        let desired = self.tree.properties(id, self.known())?.preview();
-        let outputs = self.tree.attributes(id, self.known())?;
+        let desired = self.tree.properties(address, self.known())?.preview();
+        let outputs = self.tree.attributes(&address.nested_stack(), self.known())?;
         let known: Option<Map<String, Value>> =
             outputs.into_iter().map(|(name, value)| Some((name, value.stored().ok()?))).collect();
         let may_change = inside || known.is_none() || self.planned_values.met.get().is_some();
         // A nested stack that an earlier run began and did not finish still has to be created.
-        let state = self.record.resource(id).filter(|state| !state.is_unfinished());
+        let state = self.record.resource(address).filter(|state| !state.is_unfinished());
         let (operation, why) = match &state {
             None => (Operation::Create, Vec::new()),
             Some(state) => {
-                check_type(state.resource_type(), &resource.type_name)?;
+                check_type(state.type_name(), &resource.type_name)?;
                 let mut why = changed(&compared(state.properties()), &compared(&desired));
                 if known.is_some_and(|known| known != state.attributes()) {
                     why.push("Outputs".to_owned());
@@ -104,8 +105,14 @@ impl Planner<'_> {
                 }
             }
         };
-        self.step_of(id, resource, Action { provider: ProviderKind::Nested, operation, why }, desired, state)
-            .map(Some)
+        self.step_of(
+            address,
+            resource,
+            Action { provider: ProviderKind::Nested, operation, why },
+            desired,
+            state,
+        )
+        .map(Some)
     }
 }
 
@@ -117,29 +124,29 @@ impl Planner<'_> {
 /// other way round, and then there are circles.
 pub(super) fn before_delete(
     record: &Record,
-    gone: &IndexMap<String, (String, ResourceState)>,
+    gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
     replaced: bool,
-) -> IndexMap<String, Vec<String>> {
-    let whole = |id: String, list: &mut Vec<String>| {
-        let belongs = |inner: &str| is_inside(inner, &id) || replaced && inner == id;
-        list.extend(gone.iter().filter(|(_, (inner, _))| belongs(inner)).map(|(id, _)| id.clone()));
-        list.push(id);
+) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
+    let whole = |address: ResourceAddress, list: &mut Vec<ResourceAddress>| {
+        let belongs = |inner: &ResourceAddress| inner.is_inside(&address) || replaced && inner == address;
+        list.extend(gone.iter().filter(|(_, (inner, _))| belongs(inner)).map(|(address, _)| address.clone()));
+        list.push(address);
     };
     gone.iter()
-        .map(|(id, (logical_id, state))| {
+        .map(|(address, (logical_id, state))| {
             let mut list = Vec::new();
-            for need in state.dependencies() {
+            for need in state.dependency_list() {
                 whole(need, &mut list);
             }
-            for path in ancestors(logical_id) {
+            for path in logical_id.ancestors() {
                 list.push(path.to_owned());
-                let needs = record.resource(path).map(|state| state.dependencies()).unwrap_or_default();
+                let needs = record.resource(&path).map(|state| state.dependency_list()).unwrap_or_default();
                 for need in needs {
                     whole(need, &mut list);
                 }
             }
-            list.retain(|other| other != id);
-            (id.clone(), list)
+            list.retain(|other| other != address);
+            (address.clone(), list)
         })
         .collect()
 }
@@ -156,7 +163,7 @@ pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, s
         "arn:{}:cloudformation:{}:{account}:stack/{}/{}-{}-8{}-8{}-{}",
         key.region.partition().name,
         key.region,
-        key.stack.as_str().replace('~', "-"),
+        key.stack.flattened(),
         group(0, 8),
         group(8, 12),
         group(12, 15),
@@ -235,9 +242,9 @@ mod tests {
             let grand = NestedStack { template: parsed(&self.grand), nested: IndexMap::new() };
             let child = NestedStack {
                 template: parsed(&self.child),
-                nested: IndexMap::from([("Grand".into(), grand)]),
+                nested: IndexMap::from([("Grand".parse().unwrap(), grand)]),
             };
-            let nested = IndexMap::from([("Child".to_owned(), child)]);
+            let nested = IndexMap::from([("Child".parse().unwrap(), child)]);
             let template = parsed(&self.root);
             let parameters = BoundParameters::default();
             let conditions = IndexMap::new();
@@ -285,7 +292,7 @@ mod tests {
         fn deployed(mut self) -> Self {
             let plan = self.plan().unwrap();
             for step in &plan.applies {
-                let last = parts(&step.id).1.to_lowercase();
+                let last = step.id.logical_id().to_lowercase();
                 let mut state = ResourceState::new(&step.type_name, &format!("arn:{}", step.id));
                 let attributes = json!({"Arn": format!("arn:{last}"), "QueueName": last});
                 state.set_attributes(attributes.as_object().cloned().unwrap_or_default());
@@ -297,7 +304,7 @@ mod tests {
                     let recorded = Recorded(&self.record);
                     let known = ValueSources { resources: &recorded, imports: &NoImports };
                     let attributes = (step.provisioner == ProviderKind::Nested)
-                        .then(|| tree.attributes(&step.id, known).unwrap());
+                        .then(|| tree.attributes(&step.id.nested_stack(), known).unwrap());
                     let own = tree.dependencies().unwrap()[&step.id].clone();
                     (tree.properties(&step.id, known).unwrap().stored().unwrap(), attributes, own)
                 });
@@ -335,8 +342,8 @@ mod tests {
         assert_eq!(
             plan.nested,
             IndexMap::from([
-                ("Child".to_owned(), "arn:Child".to_owned()),
-                ("Child~Grand".to_owned(), "arn:Child~Grand".to_owned()),
+                (StackPath::from("Child"), "arn:Child".to_owned()),
+                ("Child~Grand".into(), "arn:Child~Grand".into()),
             ])
         );
         let child = plan.applies.iter().find(|step| step.id == "Child~Queue").unwrap();
@@ -392,11 +399,11 @@ mod tests {
         let needs = |id: &str| plan.deletes[at(id)].needs.clone();
         let inside = ["Child~Queue", "Child~Grand", "Child~Last", "Child~Grand~Topic"];
         assert!(
-            inside.iter().all(|id| needs("Child").contains(&(*id).to_owned())),
+            inside.iter().all(|id| needs("Child").contains(&(*id).to_owned().as_str().into())),
             "e8: {:?}",
             needs("Child")
         );
-        assert!(needs("Child~Queue").contains(&"After".to_owned()));
+        assert!(needs("Child~Queue").contains(&"After".to_owned().as_str().into()));
         assert_eq!(plan.deletes[at("Child~Grand~Topic")].stack, "Web~Child~Grand");
 
         // All of a nested stack is deleted before the resources that it was built on.
@@ -433,7 +440,7 @@ mod tests {
         let mut record = case.record.clone();
         let mut state = record.resource("Child~Grand").unwrap();
         state.set_deletion_policy(Some(DeletionPolicy::Retain));
-        record.put_resource("Child~Grand", state);
+        record.put_resource(&"Child~Grand".into(), state);
         let kept = ids(&[], &record);
         assert!(kept.contains(&"retain Child~Grand".to_owned()), "{kept:?}");
         assert!(kept.contains(&"retain Child~Grand~Topic".to_owned()), "{kept:?}");
@@ -448,7 +455,7 @@ mod tests {
     #[test]
     fn a_nested_stack_takes_no_other_things_place() {
         let mut case = Case::new().deployed();
-        case.record.put_resource("Child", ResourceState::new("AWS::SQS::Queue", "q"));
+        case.record.put_resource(&"Child".into(), ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(case.plan().unwrap_err().code(), Code::UnsupportedResourceType);
         let mut case = Case::new().deployed();
         case.root["Resources"]["Child"] = json!({"Type": "AWS::SQS::Queue"});

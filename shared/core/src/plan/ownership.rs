@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::identity::PhysicalResource;
-use crate::name::StackName;
+use crate::name::{PhysicalId, StackName};
 use crate::plan;
 use crate::provider::single_resource_stack::is_name;
 use crate::provider::{Subject, choose};
@@ -29,7 +29,7 @@ impl Remnant {
     /// Reads the resource state of a pending delete. Versions of cdkd that noted no proof gave a remnant no attributes, and a
     /// part no properties.
     pub fn of(state: &ResourceState) -> Option<Self> {
-        let type_name = state.resource_type();
+        let type_name = state.type_name();
         let is_bare = state.is_by_cloud_control()
             && state.stored_attributes().is_none()
             && !schema::is_expanded(type_name)
@@ -49,7 +49,7 @@ impl Remnant {
 
 /// Whether AWS has made up a part of an identifier, so that no earlier resource can have had it. `properties` are those of the
 /// create.
-pub fn is_generated(schema: &TypeSchema, identifier: &str, properties: &Value) -> bool {
+pub fn is_generated(schema: &TypeSchema, identifier: &PhysicalId, properties: &Value) -> bool {
     let is_random = |part: &str| {
         // ARNs and URLs are made of names, and the settings of an account or region are known by that.
         let is_account = part.split(|letter: char| !letter.is_ascii_digit()).any(|digits| digits.len() == 12);
@@ -80,11 +80,10 @@ fn echoes(text: &str, properties: &Value) -> bool {
 
 /// Whether cdkd or AWS has generated the identifier of a resource, so that nobody else would take it.
 pub fn has_generated_id(state: &ResourceState) -> bool {
-    let is_random = |schema: &TypeSchema| {
-        schema.provisionable() && is_generated(schema, state.physical_id(), state.properties())
-    };
-    state.generated_name().is_some_and(|name| state.physical_id().contains(&name))
-        || schema::lookup(state.resource_type()).as_deref().is_some_and(is_random)
+    let is_random =
+        |schema: &TypeSchema| schema.provisionable() && is_generated(schema, state.id(), state.properties());
+    state.generated_name().is_some_and(|name| state.id().contains(&name))
+        || schema::lookup(state.type_name()).as_deref().is_some_and(is_random)
 }
 
 /// Whether a create gives resources of a type their [marks](plan::mark).
@@ -111,7 +110,7 @@ pub fn by_marks(
     let owner = tag("cdkd:stack")
         .filter(|owner| is_unsure || *owner != stack.as_str())
         // A temporary stack leaves its tags, and its update may have dropped those of cdkd.
-        .or(tag("aws:cloudformation:stack-name").filter(|owner| is_unsure || !is_name(owner)))?;
+        .or(tag("aws:cloudformation:stack-name").filter(|owner| is_unsure || !is_name(&(*owner).into())))?;
     Some(Ownership::Foreign(format!("its tags say that another create has made it, in the stack {owner}")))
 }
 
@@ -122,7 +121,7 @@ pub fn after_failed_delete(state: &ResourceState, physical: &PhysicalResource) -
     if physical.identity.is_attachment() {
         after.set_stale(&physical.identifier);
         after.set_incomplete(true);
-    } else if let Some(schema) = schema::lookup(state.resource_type())
+    } else if let Some(schema) = schema::lookup(state.type_name())
         .filter(|schema| schema.mutable() && !choose(Subject::Existing(state)).is_opaque())
     {
         let can_be_set_again = |name: &&str| {
@@ -178,7 +177,7 @@ mod tests {
             ("AWS::ApiGateway::Account", "ap-southeast-2", json!({}), false),
         ] {
             let schema = schema::lookup(type_name).unwrap();
-            assert_eq!(is_generated(&schema, identifier, &properties), expected, "{type_name}");
+            assert_eq!(is_generated(&schema, &identifier.into(), &properties), expected, "{type_name}");
         }
     }
 }

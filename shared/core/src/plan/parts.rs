@@ -9,10 +9,11 @@ use crate::state::ResourceState;
 
 /// Whether `part` belongs to `whole`. It then names that by its physical id, or by an ARN that ends with the id.
 fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
-    let id = whole.physical_id();
-    is_deleted_with(part.resource_type(), whole.resource_type())
-        && strings(part.properties())
-            .any(|text| text.strip_suffix(id).is_some_and(|head| head.is_empty() || head.ends_with(':')))
+    let id = whole.id();
+    is_deleted_with(part.type_name(), whole.type_name())
+        && strings(part.properties()).any(|text| {
+            text.strip_suffix(id.as_str()).is_some_and(|head| head.is_empty() || head.ends_with(':'))
+        })
 }
 
 /// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
@@ -28,7 +29,7 @@ pub(super) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String>
         let condition = if whole.may_replace { ", if that is replaced" } else { "" };
         format!(
             "`{}` is retained, but AWS deletes it together with `{}`{condition}",
-            part.logical_id, whole.logical_id
+            part.address, whole.address
         )
     };
     deleted_with_parent(steps).into_iter().map(warning).collect()

@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use super::{Operation, Step};
+use crate::address::ResourceAddress;
+use crate::name::ResourceType;
 use crate::resource_types::is_of_iam;
-use crate::state::tree::ancestors;
 
 /// Whether resources of this type give permissions.
-pub fn gives_permissions(type_name: &str) -> bool {
+pub fn gives_permissions(type_name: &ResourceType) -> bool {
     is_of_iam(type_name) || type_name.ends_with("Policy")
 }
 
@@ -20,9 +21,9 @@ pub fn gives_permissions(type_name: &str) -> bool {
 /// Any of its resources may then use a new role of theirs.
 pub fn with_new_permissions(
     applies: &[Step],
-    needs: &IndexMap<String, Vec<String>>,
+    needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     reads_from_run: bool,
-) -> BTreeSet<String> {
+) -> BTreeSet<ResourceAddress> {
     dependents(applies, needs, reads_from_run, changes_permissions)
 }
 
@@ -35,9 +36,9 @@ pub fn changes_permissions(step: &Step) -> bool {
 /// [`with_new_permissions`].
 pub fn with_new_dependencies(
     applies: &[Step],
-    needs: &IndexMap<String, Vec<String>>,
+    needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     reads_from_run: bool,
-) -> BTreeSet<String> {
+) -> BTreeSet<ResourceAddress> {
     dependents(applies, needs, reads_from_run, |step| {
         matches!(step.operation, Operation::Create | Operation::Replace)
     })
@@ -46,24 +47,24 @@ pub fn with_new_dependencies(
 /// Returns the ids of the steps for which `counts` holds, and of all resources that depend on them.
 fn dependents(
     applies: &[Step],
-    needs: &IndexMap<String, Vec<String>>,
+    needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     reads_from_run: bool,
     counts: impl Fn(&Step) -> bool,
-) -> BTreeSet<String> {
+) -> BTreeSet<ResourceAddress> {
     if reads_from_run {
         return needs.keys().cloned().collect();
     }
-    let ids = applies.iter().filter(|step| counts(step)).flat_map(|step| with_parents(&step.logical_id));
-    let mut found: BTreeSet<String> = ids.map(str::to_owned).collect();
+    let ids = applies.iter().filter(|step| counts(step)).flat_map(|step| with_parents(&step.address));
+    let mut found: BTreeSet<ResourceAddress> = ids.collect();
     loop {
-        let uses = |id: &str, needs: &[String]| {
+        let uses = |address: &ResourceAddress, needs: &[ResourceAddress]| {
             needs.iter().any(|need| found.contains(need))
-                || with_parents(id).any(|parent| found.contains(parent))
+                || with_parents(address).any(|parent| found.contains(&parent))
         };
-        let more: Vec<String> = needs
+        let more: Vec<ResourceAddress> = needs
             .iter()
-            .filter(|(id, needs)| !found.contains(*id) && uses(id, needs))
-            .map(|(id, _)| id.clone())
+            .filter(|(address, needs)| !found.contains(*address) && uses(address, needs))
+            .map(|(address, _)| address.clone())
             .collect();
         if more.is_empty() {
             return found;
@@ -73,8 +74,8 @@ fn dependents(
 }
 
 /// Returns an id and those of the nested stacks around it.
-fn with_parents(id: &str) -> impl Iterator<Item = &str> {
-    ancestors(id).chain([id])
+fn with_parents(address: &ResourceAddress) -> impl Iterator<Item = ResourceAddress> {
+    address.ancestors().chain([address.clone()])
 }
 
 #[cfg(test)]
@@ -88,7 +89,7 @@ mod tests {
         Step {
             id: id.into(),
             stack: "S".into(),
-            logical_id: id.into(),
+            address: id.into(),
             phase: Phase::Apply,
             operation,
             type_name: type_name.into(),
@@ -113,10 +114,10 @@ mod tests {
 
     #[test]
     fn p18_a_resource_uses_the_permissions_of_all_on_which_it_depends() {
-        let needs = |text: &str| -> IndexMap<String, Vec<String>> {
+        let needs = |text: &str| -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
             let states = text.split("; ").map(|state| state.split_once(':').unwrap());
             states
-                .map(|(id, needs)| (id.to_owned(), needs.split_whitespace().map(str::to_owned).collect()))
+                .map(|(id, needs)| (id.into(), needs.split_whitespace().map(Into::into).collect()))
                 .collect()
         };
         let template = "Role:; Policy: Role; Function: Role Policy; Mapping: Function Queue; Queue:; \

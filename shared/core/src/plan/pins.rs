@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use super::identity::names;
 use super::snapshots::{Capture, CodeChange, has_hashed_id};
 use super::{Step, is_wanted_in};
-use crate::state::tree::parts;
+use crate::address::ResourceAddress;
 use crate::state::{Record, ResourceState};
 use crate::template::StackTree;
 
@@ -23,7 +23,7 @@ pub enum Pin {
 
 impl Pin {
     /// Returns the warning about a pinned snapshot whose source has changed.
-    pub fn warning(self, snapshot: &str, source: &str) -> String {
+    pub fn warning(self, snapshot: &ResourceAddress, source: &ResourceAddress) -> String {
         let reason = match self {
             Self::SeveralSnapshots => "the template has several of them",
             Self::OtherCode => "a new one would publish other code",
@@ -41,19 +41,19 @@ impl Pin {
 pub struct Pins<'p> {
     pub tree: &'p StackTree<'p>,
     /// The dependencies of all resources, as [`StackTree::dependencies`] returns them.
-    pub needs: &'p IndexMap<String, Vec<String>>,
+    pub needs: &'p IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     pub record: &'p Record,
 }
 
 impl Pins<'_> {
     /// Returns why a snapshot is pinned, if it is. `steps` are those that have yet to change the record.
-    pub fn of(self, id: &str, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
-        if has_hashed_id(id, state.resource_type()) {
+    pub fn of(self, address: &ResourceAddress, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
+        if has_hashed_id(address, state.type_name()) {
             return None;
         }
-        let capture = Capture::of(state, self.needs.get(id)?)?;
+        let capture = Capture::of(state, self.needs.get(address)?)?;
         let (subject_id, subject) = capture.subject(self.record)?;
-        if self.has_other_snapshot(id, state, subject_id, subject) {
+        if self.has_other_snapshot(address, state, subject_id, subject) {
             return Some(Pin::SeveralSnapshots);
         }
         match capture.code_change(state, self.record, steps) {
@@ -66,31 +66,31 @@ impl Pins<'_> {
     /// Whether the templates have another snapshot of the same type for the function, API or state machine `subject`.
     fn has_other_snapshot(
         self,
-        id: &str,
+        address: &ResourceAddress,
         state: &ResourceState,
-        subject_id: &str,
+        subject_id: &ResourceAddress,
         subject: &ResourceState,
     ) -> bool {
         self.needs.iter().any(|(other, needs)| {
             let has_same_type = self
                 .tree
                 .resource(other)
-                .is_some_and(|(_, resource)| resource.type_name == state.resource_type());
-            if other == id || !has_same_type || !is_wanted_in(self.tree, other) {
+                .is_some_and(|(_, resource)| resource.type_name == state.type_name());
+            if other == address || !has_same_type || !is_wanted_in(self.tree, other) {
                 return false;
             }
             match self.record.view(other) {
-                Some(deployed) => names(deployed.properties(), subject.physical_id()),
+                Some(deployed) => names(deployed.properties(), subject.id()),
                 // A parameter may pass the subject on to a nested stack, and then no dependency names it.
-                None if parts(other).0 != parts(subject_id).0 => !self.needs_type(needs, subject),
+                None if other.stack() != subject_id.stack() => !self.needs_type(needs, subject),
                 None => needs.iter().any(|need| need == subject_id),
             }
         })
     }
 
     /// Whether one of these resources has the type of `subject`.
-    fn needs_type(self, needs: &[String], subject: &ResourceState) -> bool {
+    fn needs_type(self, needs: &[ResourceAddress], subject: &ResourceState) -> bool {
         let mut resources = needs.iter().filter_map(|need| self.tree.resource(need));
-        resources.any(|(_, resource)| resource.type_name == subject.resource_type())
+        resources.any(|(_, resource)| resource.type_name == subject.type_name())
     }
 }

@@ -6,7 +6,9 @@ use std::collections::HashMap;
 use super::attributes::{Creation, Outlook, Update};
 use super::recorded::{attribute, can_be_read, pending, reference};
 use super::{Operation, Plan, Step};
+use crate::address::ResourceAddress;
 use crate::error::Result;
+use crate::name::{ExportName, ResourceType};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::state::Record;
@@ -29,9 +31,9 @@ pub(super) enum PlannedChange {
 /// The resources as they will be after a run, as far as that is known.
 pub struct PlannedResources<'a> {
     record: &'a Record,
-    planned_changes: RefCell<HashMap<String, PlannedChange>>,
-    updates: RefCell<HashMap<String, Update>>,
-    creations: RefCell<HashMap<String, Creation>>,
+    planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
+    updates: RefCell<HashMap<ResourceAddress, Update>>,
+    creations: RefCell<HashMap<ResourceAddress, Creation>>,
     /// How likely to change the least stable value is that the evaluation has used.
     pub(super) met: Cell<Option<ChangeLikelihood>>,
     /// Values that are at least this likely to change count as unknown. Without it, all count as unchanged.
@@ -63,7 +65,7 @@ impl<'a> PlannedResources<'a> {
     pub(super) fn note(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         self.creations
             .borrow_mut()
-            .extend(Creation::of(step, likelihood).map(|creation| (step.logical_id.clone(), creation)));
+            .extend(Creation::of(step, likelihood).map(|creation| (step.address.clone(), creation)));
         let update = Update::of(step, likelihood);
         let planned_change = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
@@ -73,12 +75,12 @@ impl<'a> PlannedResources<'a> {
             Operation::Update | Operation::Check => PlannedChange::MayChange,
             _ => PlannedChange::Stays,
         };
-        self.planned_changes.borrow_mut().insert(step.logical_id.clone(), planned_change);
-        self.updates.borrow_mut().extend(update.map(|update| (step.logical_id.clone(), update)));
+        self.planned_changes.borrow_mut().insert(step.address.clone(), planned_change);
+        self.updates.borrow_mut().extend(update.map(|update| (step.address.clone(), update)));
     }
 
-    pub(super) fn planned_change(&self, logical_id: &str) -> PlannedChange {
-        self.planned_changes.borrow().get(logical_id).copied().unwrap_or(PlannedChange::Stays)
+    pub(super) fn planned_change(&self, address: &ResourceAddress) -> PlannedChange {
+        self.planned_changes.borrow().get(address).copied().unwrap_or(PlannedChange::Stays)
     }
 
     /// Evaluates something as if every value did change that is at least this likely to.
@@ -99,9 +101,9 @@ impl<'a> PlannedResources<'a> {
     }
 
     /// Returns an attribute of a new resource that repeats one of its properties, unless that counts as unknown.
-    fn given(&self, logical_id: &str, name: &str) -> Option<Node> {
+    fn given(&self, address: &ResourceAddress, name: &str) -> Option<Node> {
         let creations = self.creations.borrow();
-        let creation = creations.get(logical_id)?;
+        let creation = creations.get(address)?;
         let value = creation.attribute(name)?;
         (!self.is_unknown(creation.likelihood)).then_some(value)
     }
@@ -122,16 +124,16 @@ impl PlannedChange {
 }
 
 impl Resources for PlannedResources<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        let planned_change = self.planned_change(logical_id);
-        let Some(state) = self.record.view(logical_id) else {
-            return pending(logical_id, None);
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        let planned_change = self.planned_change(address);
+        let Some(state) = self.record.view(address) else {
+            return pending(address, None);
         };
         if planned_change == PlannedChange::New {
-            return pending(logical_id, None);
+            return pending(address, None);
         }
-        let in_place = self.updates.borrow().get(logical_id).and_then(|update| {
-            let type_name = state.resource_type();
+        let in_place = self.updates.borrow().get(address).and_then(|update| {
+            let type_name = state.type_name();
             let is_version = facts(type_name).versions.contains(&"Ref");
             // An update may give a policy another name.
             is_version
@@ -139,37 +141,36 @@ impl Resources for PlannedResources<'_> {
                 .or(schema::is_expanded(type_name).then_some(ChangeLikelihood::Unexpected))
         });
         if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
-            return pending(logical_id, None);
+            return pending(address, None);
         }
         reference(state)
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let planned_change = self.planned_change(logical_id);
-        let Some(state) = self.record.view(logical_id) else {
-            return Ok(self.given(logical_id, name).unwrap_or_else(|| pending(logical_id, Some(name))));
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let planned_change = self.planned_change(address);
+        let Some(state) = self.record.view(address) else {
+            return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
         };
         if planned_change == PlannedChange::New {
-            return Ok(self.given(logical_id, name).unwrap_or_else(|| pending(logical_id, Some(name))));
+            return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
         }
-        let known = attribute(logical_id, state, name);
+        let known = attribute(address, state, name);
         let may_come = || {
-            let lacks = |name: &str| attribute(logical_id, state, name).is_err();
-            planned_change != PlannedChange::Stays
-                && may_come_with_update(state.resource_type(), name, &lacks)
+            let lacks = |name: &str| attribute(address, state, name).is_err();
+            planned_change != PlannedChange::Stays && may_come_with_update(state.type_name(), name, &lacks)
         };
         if known.is_err() && (may_come() || can_be_read(state, name)) {
             self.is_unknown([ChangeLikelihood::OnUpdate]);
-            return Ok(pending(logical_id, Some(name)));
+            return Ok(pending(address, Some(name)));
         }
-        let outlook = self.updates.borrow().get(logical_id).map(|update| update.attribute(state, name));
+        let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
         let (known, in_place) = match outlook {
             Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
             Some(Outlook::MayChange(likelihood)) => (known, Some(likelihood)),
             Some(Outlook::Stays) | None => (known, None),
         };
         if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
-            return Ok(pending(logical_id, Some(name)));
+            return Ok(pending(address, Some(name)));
         }
         known
     }
@@ -192,7 +193,7 @@ impl PlannedImports<'_> {
 }
 
 impl Imports for PlannedImports<'_> {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(self.foreseen(self.imports.import(export)?, self.imports.export_change_likelihood(export)))
     }
 
@@ -202,14 +203,14 @@ impl Imports for PlannedImports<'_> {
 }
 
 /// Whether a resource has to be read after an update, because its handler may return the old version.
-pub fn has_to_be_read(type_name: &str) -> bool {
+pub fn has_to_be_read(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     !facts.update_returns_version && !facts.versions.is_empty()
 }
 
 /// Whether an update may give a resource an attribute that it lacks: a table a stream, a custom resource what its handler answers,
 /// and another version of an application other outputs.
-fn may_come_with_update(type_name: &str, attribute: &str, lacks: &dyn Fn(&str) -> bool) -> bool {
+fn may_come_with_update(type_name: &ResourceType, attribute: &str, lacks: &dyn Fn(&str) -> bool) -> bool {
     let top = attribute.split('.').next().unwrap_or_default();
     let is_returned = |schema: &TypeSchema| {
         // A part of something that is there has to be in the schema, because it may be a mistake.

@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use super::Recorded;
 use super::identity::physical_resources;
 use super::recorded::pending;
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
+use crate::name::ExportName;
 use crate::references::contains_name;
 use crate::references::exports::OutputEntries;
 use crate::references::extract::digest;
@@ -20,12 +22,12 @@ use crate::value::Node;
 
 /// Returns what tells a physical resource from all others of its region. It stays the same when the resource moves.
 pub fn fingerprint(state: &ResourceState) -> String {
-    let own = [state.resource_type(), state.physical_id()];
-    digest(&if schema::is_custom(state.resource_type()) {
+    let own = [state.type_name().as_str(), state.id().as_str()];
+    digest(&if schema::is_custom(state.type_name()) {
         // Many handlers give all their resources the same physical id.
         json!([own, state.properties()["ServiceToken"]])
     } else {
-        physical_resources("", state)
+        physical_resources(ResourceAddress::detached(), state)
             .first()
             .map_or_else(|| json!(own), |physical| json!([physical.identity.kind, physical.identity.name]))
     })
@@ -34,8 +36,8 @@ pub fn fingerprint(state: &ResourceState) -> String {
 /// Something from which an expression gets a value. Reads with `Fn::GetStackOutput` are weak, and so are not traced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ValueOrigin {
-    Resource(String),
-    Import(String),
+    Resource(ResourceAddress),
+    Import(ExportName),
 }
 
 /// Traces values in a stack tree whose resources exist.
@@ -48,7 +50,7 @@ pub struct Tracer<'d> {
 
 impl Tracer<'_> {
     /// Returns where the exports of the stack at a path come from.
-    pub fn origins(self, path: &str, listing: &OutputEntries) -> Provenances {
+    pub fn origins(self, path: &StackPath, listing: &OutputEntries) -> Provenances {
         let exports = listing.entries.iter().filter(|(_, state)| state.export);
         let traced = exports.filter_map(|(name, state)| {
             let mut provenance =
@@ -80,9 +82,8 @@ impl Tracer<'_> {
             ValueOrigin::Resource(id) => {
                 let Some(state) = self.record.view(id) else { return };
                 provenance.resources.insert(fingerprint(state), Vec::new());
-                let is_own_name = |text: &str| {
-                    !schema::is_custom(state.resource_type()) && state.physical_id().contains(text)
-                };
+                let is_own_name =
+                    |text: &str| !schema::is_custom(state.type_name()) && state.id().contains(text);
                 let repeats = |given: &Value| {
                     texts(given).any(|given| {
                         !is_own_name(given) && texts(value).any(|text| contains_name(text, given))
@@ -123,7 +124,7 @@ struct Watcher<'w> {
 impl Watcher<'_> {
     fn pass(&self, source: ValueOrigin, value: Node) -> Node {
         if self.hidden == Some(&source) {
-            return pending("", None);
+            return pending(ResourceAddress::detached(), None);
         }
         let used = (source, value.preview());
         let mut all = self.used.borrow_mut();
@@ -135,21 +136,18 @@ impl Watcher<'_> {
 }
 
 impl Resources for Watcher<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        self.pass(
-            ValueOrigin::Resource(logical_id.to_owned()),
-            Recorded(self.tracer.record).reference(logical_id),
-        )
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        self.pass(ValueOrigin::Resource(address.to_owned()), Recorded(self.tracer.record).reference(address))
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let value = Recorded(self.tracer.record).attribute(logical_id, name)?;
-        Ok(self.pass(ValueOrigin::Resource(logical_id.to_owned()), value))
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let value = Recorded(self.tracer.record).attribute(address, name)?;
+        Ok(self.pass(ValueOrigin::Resource(address.to_owned()), value))
     }
 }
 
 impl Imports for Watcher<'_> {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(self.pass(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
     }
 

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
+use crate::name::{PhysicalId, ResourceType};
 use crate::provider::single_resource_stack;
 use crate::provider::tool_identifier;
 use crate::resource_types::facts;
@@ -16,17 +18,17 @@ use crate::value::{GeneratedSecret, MASK, Node, Piece, Reason, Secret, Text};
 pub struct Recorded<'r>(pub &'r Record);
 
 impl Resources for Recorded<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        match self.0.view(logical_id) {
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        match self.0.view(address) {
             Some(state) => reference(state),
-            None => pending(logical_id, None),
+            None => pending(address, None),
         }
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        match self.0.view(logical_id) {
-            Some(state) => attribute(logical_id, state, name),
-            None => Ok(pending(logical_id, Some(name))),
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        match self.0.view(address) {
+            Some(state) => attribute(address, state, name),
+            None => Ok(pending(address, Some(name))),
         }
     }
 }
@@ -35,33 +37,30 @@ impl Resources for Recorded<'_> {
 pub struct RecordedSoFar<'r>(pub &'r Record);
 
 impl Resources for RecordedSoFar<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        Recorded(self.0).reference(logical_id)
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        Recorded(self.0).reference(address)
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        Ok(Recorded(self.0).attribute(logical_id, name).unwrap_or_else(|_| pending(logical_id, Some(name))))
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        Ok(Recorded(self.0).attribute(address, name).unwrap_or_else(|_| pending(address, Some(name))))
     }
 }
 
-pub(super) fn pending(logical_id: &str, attribute: Option<&str>) -> Node {
-    Node::Unknown(Reason::Pending {
-        logical_id: logical_id.to_owned(),
-        attribute: attribute.map(str::to_owned),
-    })
+pub(super) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Node {
+    Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
 /// Returns the value of `Ref`. If the resource was not created through Cloud Control, the physical id on record is that value
 /// already, unless the command line tool has another form of it.
 pub(super) fn reference(state: &ResourceState) -> Node {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     if schema::is_expanded(type_name) {
-        return Node::text(state.physical_id());
+        return Node::text(state.id());
     }
     // `Ref` is as secret as the attribute that it returns.
     if let Some(name) =
         facts(type_name).reference.filter(|name| schema::minted_secrets(type_name).contains(name))
-        && let Ok(secret) = attribute("", state, name)
+        && let Ok(secret) = attribute(ResourceAddress::detached(), state, name)
     {
         return secret;
     }
@@ -76,21 +75,21 @@ pub(super) fn reference(state: &ResourceState) -> Node {
     if !state.is_by_cloud_control() {
         let identifier = tool_identifier(state);
         let referred = identifier.map(|identifier| schema::reference(type_name, &identifier, &model()));
-        return Node::text(referred.unwrap_or_else(|| state.physical_id().to_owned()));
+        return Node::text(referred.unwrap_or_else(|| state.id().to_string()));
     }
-    Node::text(schema::reference(type_name, state.physical_id(), &model()))
+    Node::text(schema::reference(type_name, state.id(), &model()))
 }
 
 /// Returns the value of `Fn::GetAtt`. A value that comes from AWS is plain text (requirement S15). If a secret is
 /// masked in it, the secret is read from the resource when it is needed (requirement S16). A value that comes from
 /// the template keeps its references to secrets.
-pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> Result<Node> {
+pub(super) fn attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Result<Node> {
     if let Some(secret) = single_resource_stack::secret_attribute(state, name) {
         let mut text = Text::default();
         text.push(Piece::Secret(secret));
         return Ok(Node::Text(text));
     }
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let of =
         |model: Option<&'_ Value>| model.and_then(|model| schema::attribute(type_name, model, name)).cloned();
     // A custom resource has only the attributes that its handler returned.
@@ -100,7 +99,8 @@ pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> 
     match (returned, sent) {
         (Some(returned), sent) if sent.as_ref() != Some(&returned) => {
             let answered = state.own().answered.as_str().unwrap_or_default();
-            let identifier = if custom { answered } else { state.identifier() };
+            let identifier =
+                if custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
             return Ok(seen(&returned, type_name, identifier, name));
         }
         (_, Some(sent)) => return Ok(placeholders::lift_part(&sent, state.own().texts.as_ref())),
@@ -108,22 +108,20 @@ pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> 
     }
     if state.is_unfinished() {
         // The resource is still being created, and AWS does not return this attribute yet.
-        return Ok(pending(logical_id, Some(name)));
+        return Ok(pending(address, Some(name)));
     }
     let model = if custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
     let known: Vec<&str> =
         model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
-    let mut error = Error::new(
-        Code::UnresolvedReference,
-        format!("{type_name} `{logical_id}` has no attribute `{name}`"),
-    )
-    .detail("logicalId", logical_id)
-    .detail("attribute", name);
+    let mut error =
+        Error::new(Code::UnresolvedReference, format!("{type_name} `{address}` has no attribute `{name}`"))
+            .detail("logicalId", address)
+            .detail("attribute", name);
     if let Some(near) = nearest(name, known) {
         error = error.hint(format!("did you mean `{near}`?"));
     }
     if state.is_imported() && state.changed_by_hand().next().is_some() {
-        error = error.hint(format!("an import does not change `{logical_id}`; import it first, and use the attribute from the next deploy on"));
+        error = error.hint(format!("an import does not change `{address}`; import it first, and use the attribute from the next deploy on"));
     } else if custom && state.stack().is_some() {
         // The stack of a remaining custom resource tells only the attributes that are known already.
         error = error.hint(
@@ -131,7 +129,7 @@ pub(super) fn attribute(logical_id: &str, state: &ResourceState, name: &str) -> 
         );
     } else if state.is_imported() && (custom || state.stack().is_some()) {
         error = error.hint(format!(
-            "an adoption learns only the attributes that are in use; change a property of `{logical_id}` in the same deploy, so that it returns all of them"
+            "an adoption learns only the attributes that are in use; change a property of `{address}` in the same deploy, so that it returns all of them"
         ));
     }
     Err(error)
@@ -149,23 +147,23 @@ pub(super) fn can_be_read(state: &ResourceState, name: &str) -> bool {
     };
     state.stack().is_none()
         && !state.is_unfinished()
-        && schema::lookup(state.resource_type()).as_deref().is_some_and(is_listed)
+        && schema::lookup(state.type_name()).as_deref().is_some_and(is_listed)
 }
 
 /// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
-pub fn unread_attributes(record: &Record, error: &Error) -> Vec<(String, String)> {
+pub fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
     let unread = error.each().iter().filter(|error| error.code() == Code::UnresolvedReference);
     let unread = unread.filter_map(|error| {
         let detail = |name: &str| error.details().get(name)?.as_str();
         let id = detail("logicalId")?;
         let name = detail("attribute")?;
-        can_be_read(record.view(id)?, name).then(|| (id.to_owned(), name.to_owned()))
+        can_be_read(record.view(id)?, name).then(|| (id.into(), name.to_owned()))
     });
     unread.collect()
 }
 
 /// Converts a value that AWS returned. A masked text becomes a secret that is read from its resource.
-fn seen(value: &Value, type_name: &str, identifier: &str, attribute: &str) -> Node {
+fn seen(value: &Value, type_name: &ResourceType, identifier: &str, attribute: &str) -> Node {
     let below = |item: &Value, key: &str| seen(item, type_name, identifier, &format!("{attribute}.{key}"));
     match value {
         Value::String(text) if attribute_store::named_in(text).is_some() => {
@@ -173,7 +171,7 @@ fn seen(value: &Value, type_name: &str, identifier: &str, attribute: &str) -> No
         }
         Value::String(text) if text.contains(MASK) => {
             let minted = GeneratedSecret {
-                type_name: type_name.to_owned(),
+                type_name: type_name.to_string(),
                 identifier: identifier.to_owned(),
                 attribute: attribute.to_owned(),
             };
@@ -207,8 +205,8 @@ mod tests {
         let Value::Object(attributes) = json!({"ResourceId": "res"}) else { return };
         state.set_attributes(attributes);
         assert_eq!(reference(&state), Node::text("res"));
-        assert_eq!(attribute("R", &state, "PathPart").unwrap(), Node::text("items"));
-        let error = attribute("R", &state, "PathPrt").unwrap_err();
+        assert_eq!(attribute(&"R".into(), &state, "PathPart").unwrap(), Node::text("items"));
+        let error = attribute(&"R".into(), &state, "PathPrt").unwrap_err();
         assert_eq!(error.hint_text(), Some("did you mean `PathPart`?"));
     }
 
@@ -224,7 +222,7 @@ mod tests {
                 "attributes": {"Password": "***", "a.b": "c"},
             }));
             identity.change_own(|own| own.answered.set(Some(answered.to_owned())));
-            attribute("T", &identity, "Password").unwrap()
+            attribute(&"T".into(), &identity, "Password").unwrap()
         };
         let node = of("call-1");
         let [secret] = node.secrets()[..] else { panic!("one secret") };
@@ -242,7 +240,7 @@ mod tests {
             "physicalId": "pool|client", "resourceType": "AWS::Cognito::UserPoolClient", "properties": {"ClientName": "n"},
             "attributes": {"ClientSecret": "***", "ClientId": "client", "Nested": {"List": ["a", "x ***"]}},
         }));
-        let of = |name: &str| attribute("C", &client, name).unwrap();
+        let of = |name: &str| attribute(&"C".into(), &client, name).unwrap();
         assert_eq!(of("ClientId").secrets().len(), 0);
         for (name, path, stored) in [
             ("ClientSecret", "ClientSecret", json!("***")),
@@ -263,8 +261,8 @@ mod tests {
             "physicalId": "p", "resourceType": "AWS::SSM::Parameter", "properties": {"Value": TOKEN, "Description": "d"},
             "attributes": {"Echo": TOKEN},
         }));
-        assert_eq!(attribute("P", &parameter, "Value").unwrap().secrets().len(), 1);
-        assert_eq!(attribute("P", &parameter, "Echo").unwrap(), Node::text(TOKEN));
+        assert_eq!(attribute(&"P".into(), &parameter, "Value").unwrap().secrets().len(), 1);
+        assert_eq!(attribute(&"P".into(), &parameter, "Echo").unwrap(), Node::text(TOKEN));
 
         // A text that only looks like a dynamic reference gets a note.
         let mut state = parameter.clone();
@@ -272,7 +270,7 @@ mod tests {
         let (marked, placeholders) = SecretPlaceholders::of(&node).unwrap();
         state.set_marked(&marked, &placeholders);
         assert_eq!((state.properties(), state.lifted()), (&json!({ "Value": TOKEN }), node));
-        assert_eq!(attribute("P", &state, "Value").unwrap(), Node::text(TOKEN));
+        assert_eq!(attribute(&"P".into(), &state, "Value").unwrap(), Node::text(TOKEN));
         state.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
         assert_eq!(state.own().texts, None);
     }
@@ -333,7 +331,7 @@ mod tests {
                 if let Some(by) = by {
                     state.set_provisioned_by(serde_json::from_value(json!(by)).unwrap());
                 }
-                assert_eq!(identifiers(&state), [(type_name.to_owned(), identifier.to_owned())]);
+                assert_eq!(identifiers(&state), [(type_name.into(), identifier.into())]);
                 assert_eq!(reference(&state), Node::text(referred), "{type_name}");
             }
         }

@@ -55,11 +55,11 @@ pub fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result<()> {
     };
     let message = format!(
         "{} cannot delete the present `{}`, because a stack in another region imports it as `{}`, which CDK never updates",
-        plan.key, step.logical_id, export.name
+        plan.key, step.address, export.name
     );
     Err(Error::new(Code::StackHasActiveImportsError, message)
         .hint("give the construct another id with this change, so that the export gets another name")
-        .detail("logicalId", step.logical_id.as_str()))
+        .detail("logicalId", step.address.as_str()))
 }
 
 /// Returns the refusals of the removals that are certain. The apply checks the others.

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::release::{Deployed, HandBack};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey, ResourceType};
 use crate::references::extract::digest;
 use crate::references::holds;
 use crate::revision::{Revision, required_resources};
 use crate::safeguard::Safeguard;
 use crate::secrets::attribute_store;
 use crate::secrets::placeholders::lift;
-use crate::state::tree::{id, key_of};
 use crate::state::{Deploy, Provenance, Record, Remnant, ResourceState};
 use crate::template::drawn_names::{self, DrawnName, ForeignRead, Source};
 use crate::value::MASK;
@@ -26,7 +26,7 @@ use crate::{json, schema};
 /// Returns `CannotRelease`.
 pub fn check_releasable(
     root: &RecordKey,
-    records: &BTreeMap<String, Record>,
+    records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
 ) -> Result<()> {
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
@@ -34,31 +34,31 @@ pub fn check_releasable(
         for (path, record) in records {
             let refuse = |why: String, hint: &str| {
                 let message =
-                    format!("{} cannot go back to CloudFormation, because {why}", key_of(root, path));
+                    format!("{} cannot go back to CloudFormation, because {why}", path.record_key(root));
                 Err(Error::new(Code::CannotRelease, message).hint(hint))
             };
-            if let Some(name) = record.retired().keys().next() {
+            if let Some(name) = record.retired_exports().keys().next() {
                 return refuse(
                     format!("its export `{name}` is retired, and would vanish"),
                     "deploy the stacks that still import it without that import, and then the app of this one",
                 );
             }
-            let departed = record.departures().into_iter().map(|(left, _)| left.logical_id);
-            if let Some(moving) = departed.chain(record.arrivals().map(str::to_owned)).next() {
+            let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
+            if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
                 return refuse(
                     format!("the move of `{moving}` is not finished"),
                     "finish the move, or undo it: deploy the app first",
                 );
             }
-            if let Some((logical_id, property)) = fixed_by_kept_attribute(record) {
+            if let Some((address, property)) = fixed_by_kept_attribute(record) {
                 return refuse(
                     format!(
-                        "{property} of `{logical_id}` has an attribute that cdkd keeps in Secrets Manager, and could replace the resource there"
+                        "{property} of `{address}` has an attribute that cdkd keeps in Secrets Manager, and could replace the resource there"
                     ),
                     "write the value that the resource has into the app, and deploy that first",
                 );
             }
-            let is_left_over = |logical_id: &str| left_over.contains(&id(path, logical_id));
+            let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
             let difference = match revision.templates.get(path) {
                 Some(template) => difference(record, template, is_left_over),
                 None => Some("the last successful deploy did not have this nested stack".to_owned()),
@@ -129,7 +129,7 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Erro
     let DrawnName { source: Source { stack, logical_id, attribute }, consequence } = name;
     let (expression, value) = match attribute {
         Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
-        None => (logical_id.clone(), Some(state.physical_id().into())),
+        None => (logical_id.clone(), Some(state.id().into())),
     };
     let value = value.filter(|value| *value != MASK && lift(value, None).secrets().is_empty());
     let mut properties = state.properties().as_object().into_iter().flat_map(Map::values);
@@ -146,11 +146,11 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Erro
 }
 
 /// Returns a create-only property that CloudFormation would import as a reference to an attribute store, and then take for changed.
-fn fixed_by_kept_attribute(record: &Record) -> Option<(&str, String)> {
+fn fixed_by_kept_attribute(record: &Record) -> Option<(&ResourceAddress, String)> {
     let is_kept = |value: &Value| json::strings(value).any(|text| attribute_store::named_in(text).is_some());
 
-    record.resources().find_map(|(logical_id, state)| {
-        let schema = schema::lookup(state.resource_type())?;
+    record.resource_states().find_map(|(logical_id, state)| {
+        let schema = schema::lookup(state.type_name())?;
         let mut fixed = schema.create_only.iter().chain(&schema.conditional_create_only);
         Some((
             logical_id,
@@ -161,34 +161,36 @@ fn fixed_by_kept_attribute(record: &Record) -> Option<(&str, String)> {
 
 /// Describes a resource or an export that only one of the record and the template has. The template is not evaluated, so what
 /// depends on a condition or a transform passes.
-fn difference(record: &Record, template: &Value, is_left_over: impl Fn(&str) -> bool) -> Option<String> {
+fn difference(
+    record: &Record,
+    template: &Value,
+    is_left_over: impl Fn(&ResourceAddress) -> bool,
+) -> Option<String> {
     let resources = &template["Resources"];
     let has_transform = template.get("Transform").is_some();
-    let is_declared = |logical_id: &str, type_name: &str| resources[logical_id]["Type"] == type_name;
-    let mut states = record.resources().filter(|(logical_id, _)| !has_transform && !is_left_over(logical_id));
-    if let Some((logical_id, _)) =
-        states.find(|(logical_id, state)| !is_declared(logical_id, state.resource_type()))
-    {
-        return Some(format!("its last successful deploy did not have `{logical_id}`"));
+    let is_declared = |address: &ResourceAddress, type_name: &ResourceType| {
+        resources[address.as_str()]["Type"] == type_name
+    };
+    let mut states = record.resource_states().filter(|(address, _)| !has_transform && !is_left_over(address));
+    if let Some((address, _)) = states.find(|(address, state)| !is_declared(address, state.type_name())) {
+        return Some(format!("its last successful deploy did not have `{address}`"));
     }
-    let mut replaced = record.pending_states().filter(|(logical_id, old)| {
-        record.view(logical_id).is_some()
+    let mut replaced = record.pending_resources().filter(|(address, old)| {
+        record.view(address).is_some()
             && Remnant::of(old).is_none()
-            && !is_left_over(&Deploy::pending_id(logical_id))
+            && !is_left_over(&address.all_pending_deletes())
     });
-    if let Some((logical_id, _)) = replaced.next() {
-        return Some(format!("a deploy that has not succeeded has replaced `{logical_id}`"));
+    if let Some((address, _)) = replaced.next() {
+        return Some(format!("a deploy that has not succeeded has replaced `{address}`"));
     }
-    if let Some(logical_id) =
-        required_resources(template).find(|logical_id| record.view(logical_id).is_none())
-    {
-        return Some(format!("it no longer has `{logical_id}`, which CloudFormation would create"));
+    if let Some(address) = required_resources(template).find(|address| record.view(address).is_none()) {
+        return Some(format!("it no longer has `{address}`, which CloudFormation would create"));
     }
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
     let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
     let computed = names.iter().filter(|name| !name.is_string()).count();
-    let exports = record.export_names();
-    let others: Vec<&String> =
+    let exports = record.exported_names();
+    let others: Vec<&ExportName> =
         exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
     (!has_transform && others.len() > computed).then(|| {
         let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
@@ -213,12 +215,12 @@ mod tests {
             },
             "Outputs": {"A": {"Export": {"Name": "a"}}, "B": {"Export": {"Name": {"Fn::Sub": "${AWS::StackName}-b"}}}},
         });
-        let revision = Revision { templates: [(String::new(), template)].into(), ..Revision::default() };
+        let revision = Revision { templates: [(StackPath::ROOT, template)].into(), ..Revision::default() };
         let refusal = |fields: Value| {
             let mut record = json!({"version": 9, "resources": {"Q": queue}, "exportNames": ["a", "Web-b"]});
             record.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
             let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
-            check_releasable(&key, &[(String::new(), record)].into(), &revision).err()
+            check_releasable(&key, &[(StackPath::ROOT, record)].into(), &revision).err()
         };
         let two = json!({"Q": queue, "Old": queue});
         assert!(refusal(json!({})).is_none());

@@ -17,9 +17,10 @@ use serde_json::{Map, Value, json};
 use super::order::dependencies_first;
 use super::releasable::check_releasable;
 use super::release_limits::{check_length, is_large, pack, unpack};
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
 use crate::error::{Code, Error, Result};
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, PhysicalId, RecordKey};
 use crate::provider::single_resource_stack::{
     identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
 };
@@ -28,7 +29,7 @@ use crate::references::remains::Address;
 use crate::resource_types::facts;
 use crate::revision::Revision;
 use crate::services::deletes::is_rule;
-use crate::state::tree::{NESTED, key_of};
+use crate::state::tree::NESTED;
 use crate::state::{Import, OutputRead, Record, ResourceState};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
 use crate::{json, schema, services};
@@ -165,7 +166,7 @@ fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
         let document = state.properties()["PolicyDocument"].clone();
         Some(InlinePolicy { of, owner: owner.to_owned(), name: name.to_owned(), document })
     });
-    if schema::is_expanded(state.resource_type()) { policies.collect() } else { Vec::new() }
+    if schema::is_expanded(state.type_name()) { policies.collect() } else { Vec::new() }
 }
 
 /// What was deployed, for the update after the import.
@@ -196,7 +197,7 @@ pub struct Deployed {
 pub fn release(
     account: &Account,
     root: &RecordKey,
-    records: &BTreeMap<String, Record>,
+    records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
 ) -> Result<Vec<HandBack>> {
     check_releasable(root, records, revision)?;
@@ -228,11 +229,11 @@ pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
 fn hand_back_all(
     account: &Account,
     root: &RecordKey,
-    records: &BTreeMap<String, Record>,
+    records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
 ) -> Result<Vec<HandBack>> {
     let plans = records.iter().rev().map(|(path, record)| {
-        let key = key_of(root, path);
+        let key = path.record_key(root);
         let (name, mut deployed) = match path.as_str() {
             "" => (root.stack.to_string(), of_root(revision, needs(root, records)?)),
             path => of_nested(records.get("").and_then(|parent| parent.view(path)))
@@ -258,7 +259,7 @@ fn of_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
 
 /// Returns the name of a nested stack, and what else its resource state says about it.
 fn of_nested(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
-    let name = name_of(state?.physical_id());
+    let name = name_of(state?.id());
     let properties = state?.properties();
     let tags = properties["Tags"].as_array().into_iter().flatten();
     let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()))).collect();
@@ -293,10 +294,10 @@ enum Way {
 fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way> {
     let logical_id = place.logical_id;
     let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let import = |identifier: IndexMap<String, String>| ImportedResource {
         logical_id: logical_id.to_owned(),
-        type_name: type_name.to_owned(),
+        type_name: type_name.to_string(),
         identifier,
     };
     let moved = |identifier, stack: String| {
@@ -313,7 +314,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         return Ok(Way::Stay);
     }
     if type_name == NESTED {
-        return moved(IndexMap::new(), name_of(state.physical_id()));
+        return moved(IndexMap::new(), name_of(state.id()));
     }
     if type_name == WAIT_CONDITION {
         return refused(
@@ -330,7 +331,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         );
     }
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
-        if is_only_a_note(type_name, state.physical_id(), state.properties()) {
+        if is_only_a_note(type_name, state.id(), state.properties()) {
             return Ok(Way::Anew);
         }
         return refused(
@@ -344,7 +345,7 @@ fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
-        return moved(IndexMap::from([(name, state.physical_id().to_owned())]), stack.to_owned());
+        return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
     }
     let has_name =
         facts(type_name).coexists_without.is_none_or(|name| state.properties().get(name).is_some());
@@ -380,15 +381,15 @@ fn hand_back(
     let mut imported = Vec::new();
     let mut anew = Vec::new();
     let mut moved = IndexMap::new();
-    for (logical_id, state) in record.resources() {
+    for (logical_id, state) in record.resource_states() {
         match way(key, Address { stack: &name, logical_id }, state)? {
             Way::Import(mut resource) => {
                 // An optional part of an identifier is empty, which no value of a request may be (`ResourceToImport`).
                 resource.identifier.retain(|_, value| !value.is_empty());
                 for value in resource.identifier.values_mut() {
-                    *value = located(value, account, &key.region);
+                    *value = located(PhysicalId::borrowed(value), account, &key.region).into();
                 }
-                resources.insert(logical_id.to_owned(), definition(state));
+                resources.insert(logical_id.to_string(), definition(state));
                 imported.push(resource);
             }
             Way::Move(resource) => drop(moved.insert(logical_id.to_owned(), resource)),
@@ -396,7 +397,7 @@ fn hand_back(
             Way::Anew => {
                 deployed.policies.extend(inline_policies(state));
                 deployed.unused.extend(state.stack().map(str::to_owned));
-                anew.push((logical_id.to_owned(), state.resource_type().to_owned()));
+                anew.push((logical_id.to_owned(), state.type_name().to_owned()));
             }
         }
     }
@@ -404,13 +405,14 @@ fn hand_back(
         let nothing = json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" });
         resources.insert("CdkdRelease".to_owned(), nothing);
     }
-    let needs_of =
-        |id: &String| (id.clone(), record.resource(id).map(|state| state.dependencies()).unwrap_or_default());
+    let needs_of = |id: &ResourceAddress| {
+        (id.clone(), record.resource(id).map(|state| state.dependency_list()).unwrap_or_default())
+    };
     let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
     deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
     let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
-    let protected = record.resources().filter(|(_, state)| state.is_protected());
-    let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id).collect();
+    let protected = record.resource_states().filter(|(_, state)| state.is_protected());
+    let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id.as_str()).collect();
     if !protected.is_empty() {
         template["Metadata"][PROTECTED] = json!(protected);
     }
@@ -419,15 +421,16 @@ fn hand_back(
         template["Metadata"][DEPLOYED] = pack(&template["Metadata"][DEPLOYED]);
     }
     check_limits(key, record, &template, &deployed)?;
+    let anew = anew.into_iter().map(|(address, type_name)| (address.into(), type_name.into())).collect();
     Ok(HandBack { key: key.clone(), name, template, imported, anew })
 }
 
 /// Refuses a release whose later steps CloudFormation would refuse for their size, when cdkd has forgotten the stack.
 fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
     let mut complete = template.clone();
-    for (logical_id, state) in record.resources() {
-        if state.stack().is_some() || state.resource_type() == NESTED {
-            complete["Resources"][logical_id] = definition(state);
+    for (logical_id, state) in record.resource_states() {
+        if state.stack().is_some() || state.type_name() == NESTED {
+            complete["Resources"][logical_id.as_str()] = definition(state);
         }
     }
 
@@ -437,7 +440,7 @@ fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &D
 }
 
 /// Returns the other stacks from which a stack and its nested stacks read.
-fn needs(root: &RecordKey, records: &BTreeMap<String, Record>) -> Result<Vec<RecordKey>> {
+fn needs(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<RecordKey>> {
     let mut needs = BTreeSet::new();
     for record in records.values() {
         let imports =
@@ -540,7 +543,7 @@ mod tests {
     fn release(
         account: &Account,
         root: &RecordKey,
-        deployed: &BTreeMap<String, (Record, Value)>,
+        deployed: &BTreeMap<StackPath, (Record, Value)>,
     ) -> Result<Vec<HandBack>> {
         let records = deployed.iter().map(|(path, (record, _))| (path.clone(), record.clone())).collect();
         let templates =
@@ -555,7 +558,7 @@ mod tests {
         for (logical_id, type_name, physical_id, properties) in states {
             let mut state = ResourceState::new(type_name, physical_id);
             state.set_properties(properties.clone());
-            record.put_resource(logical_id, state);
+            record.put_resource(&(*logical_id).into(), state);
         }
         record
     }
@@ -566,7 +569,7 @@ mod tests {
 
     /// Returns the plan for a stack without nested ones.
     fn plan(states: &[(&str, &str, &str, Value)], template: &Value) -> Result<HandBack> {
-        let deployed = BTreeMap::from([(String::new(), (record(states), template.clone()))]);
+        let deployed = BTreeMap::from([(StackPath::ROOT, (record(states), template.clone()))]);
         Ok(release(&account(), &key("Web"), &deployed)?.remove(0))
     }
 
@@ -574,7 +577,7 @@ mod tests {
     fn a_nested_stack_may_not_get_a_new_id_of_its_parent() {
         for (value, is_accepted) in [(json!({ "Ref": "AWS::StackId" }), false), (json!("arn:stack"), true)] {
             let child = json!({ "Type": NESTED, "Properties": { "Parameters": { "Parent": value } } });
-            let templates = [(String::new(), json!({ "Resources": { "Child": child } }))];
+            let templates = [(StackPath::ROOT, json!({ "Resources": { "Child": child } }))];
             let revision = Revision { templates: templates.into_iter().collect(), ..Revision::default() };
             assert_eq!(check_new_stack_id(&key("Web"), &revision).is_ok(), is_accepted);
         }
@@ -693,12 +696,12 @@ mod tests {
         }));
         let mut root = Record::new(&key("Web"));
         for (logical_id, state) in [("Group", group), ("Handle", handle), ("Child", nested)] {
-            root.put_resource(logical_id, state);
+            root.put_resource(&logical_id.into(), state);
         }
         let child = record(&[("Q", "AWS::SQS::Queue", "https://q", json!({}))]);
         let mut deployed = BTreeMap::from([
-            (String::new(), (root, json!({"Resources": {"Child": {"Type": NESTED}}}))),
-            ("Child".to_owned(), (child, json!({"Resources": {"Q": {}}}))),
+            (StackPath::ROOT, (root, json!({"Resources": {"Child": {"Type": NESTED}}}))),
+            ("Child".into(), (child, json!({"Resources": {"Q": {}}}))),
         ]);
         let plans = release(&account(), &key("Web"), &deployed).unwrap();
         let names: Vec<&str> = plans.iter().map(|plan| plan.name.as_str()).collect();
@@ -725,7 +728,7 @@ mod tests {
             "https://new"
         );
         let grandchild = deployed["Child"].clone();
-        deployed.insert("Child~Grand".to_owned(), grandchild);
+        deployed.insert("Child~Grand".into(), grandchild);
         let error = release(&account(), &key("Web"), &deployed).unwrap_err();
         assert!(error.message().contains("Web~Child~Grand"), "{error}");
     }

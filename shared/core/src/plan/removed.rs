@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::provenance::fingerprint;
 use super::{Operation, Step};
+use crate::name::{ExportName, ResourceType};
 use crate::references::exports::References;
 use crate::references::origins;
 use crate::references::removed::RemovedResources;
@@ -58,7 +59,7 @@ impl Exposure {
 
 /// Returns the fingerprints of all resources on record, also of those that are to be deleted.
 pub fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
-    record.resources().chain(record.pending_states()).map(|(_, state)| fingerprint(state))
+    record.resource_states().chain(record.pending_resources()).map(|(_, state)| fingerprint(state))
 }
 
 /// Whether a step is certain to delete the resource that it has found. Values that name a retained one stay valid.
@@ -84,16 +85,16 @@ impl RemovedResources {
         for step in steps {
             let Some(state) = &step.before else { continue };
             // If an earlier resource still has to be deleted, its state may belong to a newer one by now.
-            if record.view(&step.logical_id).is_some_and(|current| !state.is_replaced_by(current)) {
-                ids.insert(step.logical_id.clone());
+            if record.view(&step.address).is_some_and(|current| !state.is_replaced_by(current)) {
+                ids.insert(step.address.clone());
             }
-            removed.push((step.logical_id.as_str(), fingerprint(state), state));
+            removed.push((&step.address, fingerprint(state), state));
         }
         // What another resource state stands for too is handed over to it, and stays.
-        let types: BTreeSet<&str> = removed.iter().map(|(.., state)| state.resource_type()).collect();
+        let types: BTreeSet<&ResourceType> = removed.iter().map(|(.., state)| state.type_name()).collect();
         let staying = record
-            .resources()
-            .filter(|(id, state)| !ids.contains(*id) && types.contains(state.resource_type()));
+            .resource_states()
+            .filter(|(id, state)| !ids.contains(*id) && types.contains(state.type_name()));
         let staying: BTreeSet<String> = staying.map(|(_, state)| fingerprint(state)).collect();
         removed.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
         Self::new(record, ids, &removed)
@@ -102,27 +103,29 @@ impl RemovedResources {
     /// Collects all resources of a record.
     pub fn all(record: &Record) -> Self {
         let all: Vec<_> = record
-            .resources()
-            .chain(record.pending_states())
+            .resource_states()
+            .chain(record.pending_resources())
             .map(|(id, state)| (id, fingerprint(state), state))
             .collect();
-        Self::new(record, record.ids().map(str::to_owned).collect(), &all)
+        Self::new(record, record.addresses().cloned().collect(), &all)
     }
 
     /// Returns the exports on record that would be lost if the step of a resource replaced it.
-    pub fn exports_at_risk(step: &Step, before: &Record, references: &References) -> Vec<String> {
+    pub fn exports_at_risk(step: &Step, before: &Record, references: &References) -> Vec<ExportName> {
         let Some(state) = step.before.as_ref() else {
             return Vec::new();
         };
         if !step.may_replace || step.retains() {
             return Vec::new();
         }
-        let id = step.logical_id.as_str();
-        let doomed = Self::new(before, [id.to_owned()].into(), &[(id, fingerprint(state), state)]);
+        let address = &step.address;
+        let doomed = Self::new(before, [address.to_owned()].into(), &[(address, fingerprint(state), state)]);
         let known = before.origins();
         let named = before.importable().into_iter().filter(|(name, value)| {
-            doomed.named(value, origins::find(known, name, value), references.of(name)).is_some()
+            doomed
+                .named(value, origins::find(known, ExportName::borrowed(name), value), references.of(name))
+                .is_some()
         });
-        named.map(|(name, _)| name).collect()
+        named.map(|(name, _)| name.into()).collect()
     }
 }

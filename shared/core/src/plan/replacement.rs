@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::deletes::{deletion_policy, is_deleting, policy_of};
 use crate::error::{Code, Error, Result};
+use crate::name::ResourceType;
 use crate::provider::ProviderKind;
 use crate::provider::single_resource_stack::{is_only_a_note, known_name};
 use crate::resource_types::facts;
@@ -73,13 +74,12 @@ impl PropertyChange<'_> {
 
     /// Decides for a resource on record, whose state may show that an update is needed or impossible.
     pub fn required_for(self, state: &ResourceState) -> RequiredChange {
-        let type_name = state.resource_type();
+        let type_name = state.type_name();
         let properties = state.properties();
         // Cloud Control would update another resource of this name (requirement P23).
         let is_hidden = || facts(type_name).hidden_scope(properties).is_some();
         // What another tool has created gets a single-resource stack only by a replacement.
-        let lacks_stack =
-            || state.stack().is_none() && is_only_a_note(type_name, state.physical_id(), properties);
+        let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
         match self.required() {
             RequiredChange::Same if state.is_incomplete() || state.is_doubtful() => {
                 RequiredChange::Update { changed: Vec::new() }
@@ -112,8 +112,8 @@ impl PropertyChange<'_> {
         is_forced: bool,
         outdated_by: Option<String>,
     ) -> Result<RequiredChange> {
-        let change = if state.resource_type() != self.schema.type_name {
-            super::nested::check_type(state.resource_type(), &self.schema.type_name)?;
+        let change = if state.type_name() != self.schema.type_name {
+            super::nested::check_type(state.type_name(), &self.schema.type_name)?;
             return Ok(RequiredChange::Replace { because: vec!["Type".to_owned()] });
         } else if is_forced {
             RequiredChange::Replace { because: vec![super::FORCED.to_owned()] }
@@ -150,7 +150,7 @@ pub fn check_identity(
         ),
     )
     .hint(format!("change {} as well, or take it out of the template so that cdkd names the resource", fixed.join(" or ")))
-    .detail("type", schema.type_name.as_str())
+    .detail("type", &schema.type_name)
     .detail("because", because.to_vec())
     .detail("fixed", fixed))
 }
@@ -198,19 +198,19 @@ pub fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Value) -> V
 pub fn replacement_policy(
     given: Option<DeletionPolicy>,
     old: &ResourceState,
-    new_type: &str,
+    new_type: &ResourceType,
 ) -> DeletionPolicy {
-    if old.resource_type() != new_type {
+    if old.type_name() != new_type {
         return policy_of(old);
     }
-    deletion_policy(given.or(old.update_replace_policy()), old.resource_type(), old.properties())
+    deletion_policy(given.or(old.update_replace_policy()), old.type_name(), old.properties())
 }
 
 /// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
 /// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
 /// deleted, so AWS may refuse the new one.
-pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &ResourceState, new_type: &str) -> bool {
-    old.resource_type() == new_type
+pub fn is_deleted_first(given: Option<DeletionPolicy>, old: &ResourceState, new_type: &ResourceType) -> bool {
+    old.type_name() == new_type
         && schema::lookup(new_type).is_some_and(|schema| schema.goes_first(old.properties()))
         && is_deleting(replacement_policy(given, old, new_type), new_type)
 }

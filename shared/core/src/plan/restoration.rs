@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::ownership::Remnant;
 use super::provenance::fingerprint;
 use super::{Operation, Phase, Step, companions};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::input::options::is_default;
 use crate::provider::{Subject, choose};
@@ -22,7 +23,7 @@ use crate::template::DeletionPolicy;
 pub(super) const ROLLBACK: &str = "the rollback";
 
 /// The [identities](identity_of) of the resources of an earlier deploy, by their ids.
-pub type ResourceIdentities = BTreeMap<String, String>;
+pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 
 /// Returns what tells a resource from all others of its region, whatever is updated and wherever it moves.
 pub fn identity_of(state: &ResourceState) -> String {
@@ -33,8 +34,11 @@ pub fn identity_of(state: &ResourceState) -> String {
 }
 
 /// Returns those resources of a record that a template has. Nested stacks count only by the resources in them.
-pub fn resource_identities(record: &Record, is_wanted: impl Fn(&str) -> bool) -> ResourceIdentities {
-    let wanted = record.resources().filter(|(id, state)| is_wanted(id) && state.resource_type() != NESTED);
+pub fn resource_identities(
+    record: &Record,
+    is_wanted: impl Fn(&ResourceAddress) -> bool,
+) -> ResourceIdentities {
+    let wanted = record.resource_states().filter(|(id, state)| is_wanted(id) && state.type_name() != NESTED);
     wanted.map(|(id, state)| (id.to_owned(), identity_of(state))).collect()
 }
 
@@ -43,13 +47,18 @@ pub fn published_resources(record: &Record) -> Option<ResourceIdentities> {
     let deploy = record.deploy().unwrap_or_default();
     if deploy.revision.is_none() || !deploy.resources.is_empty() {
         let listed = deploy.resources.into_iter();
-        return listed.map(|(id, identity)| Some((id, identity.as_str()?.to_owned()))).collect();
+        return listed
+            .map(|(address, identity)| Some((address.into(), identity.as_str()?.to_owned())))
+            .collect();
     }
     // An earlier version of cdkd has published it. What a failed deploy has replaced since would be waiting for its delete.
-    let is_at_rest = record.pending_states().next().is_none() && !record.has_unfinished_moves();
-    let is_earlier = |id: &str| record.view(id).is_some_and(|state| state.origin().is_none());
+    let is_at_rest = record.pending_resources().next().is_none() && !record.has_unfinished_moves();
+    let is_earlier =
+        |address: &ResourceAddress| record.view(address).is_some_and(|state| state.origin().is_none());
     is_at_rest.then(|| {
-        resource_identities(record, |id| is_earlier(id) && !deploy.left_over.iter().any(|left| left == id))
+        resource_identities(record, |address| {
+            is_earlier(address) && !deploy.left_over.iter().any(|left| left == address)
+        })
     })
 }
 
@@ -62,7 +71,7 @@ pub struct Restoration {
     pub resources: ResourceIdentities,
     /// By id, the resources of the earlier deploy that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
-    pub retained: BTreeMap<String, ResourceState>,
+    pub retained: BTreeMap<ResourceAddress, ResourceState>,
     /// The names of the runs that the rollback undoes.
     #[serde(skip_serializing_if = "is_default")]
     pub undone_runs: BTreeSet<String>,
@@ -78,7 +87,7 @@ pub struct Restoration {
 #[derive(Clone, Copy, Debug)]
 pub enum Earlier<'e> {
     /// It waits for its delete, under this logical id.
-    Pending(&'e str, &'e ResourceState),
+    Pending(&'e ResourceAddress, &'e ResourceState),
     Retained(&'e ResourceState),
 }
 
@@ -98,21 +107,21 @@ impl<'e> Earlier<'e> {
     /// is written anew. One that was retained would be in the way of that.
     pub fn can_return(self) -> bool {
         let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
-        if schema::is_expanded(self.state().resource_type()) {
+        if schema::is_expanded(self.state().type_name()) {
             return is_known_and_retained;
         }
-        self.can_be_read() && (is_known_and_retained || !facts(self.state().resource_type()).is_attachment)
+        self.can_be_read() && (is_known_and_retained || !facts(self.state().type_name()).is_attachment)
     }
 
     /// Whether the rollback may go on without the resource if that no longer fits: the app does not need its data, and it stays in AWS.
     pub fn is_dispensable(self) -> bool {
-        !holds_data_of_app(self.state().resource_type())
+        !holds_data_of_app(self.state().type_name())
             && (matches!(self, Self::Retained(_)) || !super::is_deleted(self.state()))
     }
 
     /// Whether one read tells if the resource still exists, and what has changed in it.
     pub fn can_be_read(self) -> bool {
-        let type_name = self.state().resource_type();
+        let type_name = self.state().type_name();
         let provider = choose(Subject::Existing(self.state()));
         provider.can_import()
             && provider.can_read_type(type_name)
@@ -123,8 +132,8 @@ impl<'e> Earlier<'e> {
 
 impl Restoration {
     /// Whether a resource is the one that a logical id had in the earlier deploy.
-    pub fn has(&self, id: &str, state: &ResourceState) -> bool {
-        self.resources.get(id).is_some_and(|identity| *identity == identity_of(state))
+    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        self.resources.get(address).is_some_and(|identity| *identity == identity_of(state))
     }
 
     fn has_anywhere(&self, state: &ResourceState) -> bool {
@@ -134,22 +143,24 @@ impl Restoration {
 
     /// Returns the resource that a logical id had in the earlier deploy, if it has another one or none now,
     /// and that one may still exist.
-    pub fn earlier<'e>(&'e self, id: &str, record: &'e Record) -> Option<Earlier<'e>> {
-        if record.view(id).is_some_and(|state| self.has(id, state)) {
+    pub fn earlier<'e>(&'e self, address: &ResourceAddress, record: &'e Record) -> Option<Earlier<'e>> {
+        if record.view(address).is_some_and(|state| self.has(address, state)) {
             return None;
         }
-        let is_it = |(_, state): &(&str, &ResourceState)| self.has(id, state) && Remnant::of(state).is_none();
-        if let Some((place, state)) = record.pending_states().find(is_it) {
+        let is_it = |(_, state): &(&ResourceAddress, &ResourceState)| {
+            self.has(address, state) && Remnant::of(state).is_none()
+        };
+        if let Some((place, state)) = record.pending_resources().find(is_it) {
             return Some(Earlier::Pending(place, state));
         }
-        let retained = self.retained.get(id)?;
-        let is_back = record.view(id).is_some_and(|state| state.has_same_id(retained));
+        let retained = self.retained.get(address)?;
+        let is_back = record.view(address).is_some_and(|state| state.has_same_id(retained));
         (!is_back).then_some(Earlier::Retained(retained))
     }
 
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
     pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
-        let type_name = state.resource_type();
+        let type_name = state.type_name();
         if type_name == NESTED || snapshot(type_name).is_some() || is_pending && Remnant::of(state).is_some()
         {
             return true;
@@ -178,11 +189,11 @@ impl Restoration {
         let mut warnings = Vec::new();
         for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
             let Some(state) = &step.before else { continue };
-            if self.may_delete(state, step.id != step.logical_id) {
+            if self.may_delete(state, step.id != step.address) {
                 continue;
             }
             if !step.may_replace {
-                warnings.push(self.why_it_stays(&step.logical_id, state));
+                warnings.push(self.why_it_stays(&step.address, state));
             }
             step.policy = Some(DeletionPolicy::Retain);
             if step.phase == Phase::CleanUp {
@@ -202,18 +213,18 @@ impl Restoration {
             let state = step
                 .before
                 .as_ref()
-                .filter(|before| holds_data(before.resource_type()) && !self.has_anywhere(before))?;
+                .filter(|before| holds_data(before.type_name()) && !self.has_anywhere(before))?;
             Some(format!(
                 "the {} `{}` of `{}` stays in AWS with what has been written to it, and leaves the stack",
-                state.resource_type(),
-                state.physical_id(),
-                step.logical_id
+                state.type_name(),
+                state.id(),
+                step.address
             ))
         };
         steps.filter(stays).filter_map(warning).collect()
     }
 
-    fn why_it_stays(&self, id: &str, state: &ResourceState) -> String {
+    fn why_it_stays(&self, address: &ResourceAddress, state: &ResourceState) -> String {
         let why = if self.has_anywhere(state) {
             "the earlier deploy had it"
         } else if state.is_imported() {
@@ -221,26 +232,26 @@ impl Restoration {
         } else {
             "the history does not show that an undone run has created it"
         };
-        format!(
-            "the {} `{}` of `{id}` stays in AWS, because {why}",
-            state.resource_type(),
-            state.physical_id()
-        )
+        format!("the {} `{}` of `{address}` stays in AWS, because {why}", state.type_name(), state.id())
     }
 
     /// Returns a warning for each resource with data that stays, because the one that the earlier deploy had
     /// is gone.
     pub(super) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
-        let is_replaced =
-            |id: &str| applies.iter().any(|step| step.id == id && step.operation == Operation::Replace);
-        let is_successor = |(id, state): &(&str, &ResourceState)| {
-            holds_data(state.resource_type()) && self.resources.contains_key(*id) && !self.has(id, state)
+        let is_replaced = |address: &ResourceAddress| {
+            applies.iter().any(|step| step.id == address && step.operation == Operation::Replace)
         };
-        let successors = record.resources().filter(is_successor).filter(|(id, _)| !is_replaced(id));
-        let warning = |(id, state): (&str, &ResourceState)| {
+        let is_successor = |(address, state): &(&ResourceAddress, &ResourceState)| {
+            holds_data(state.type_name())
+                && self.resources.contains_key(*address)
+                && !self.has(address, state)
+        };
+        let successors =
+            record.resource_states().filter(is_successor).filter(|(address, _)| !is_replaced(address));
+        let warning = |(address, state): (&ResourceAddress, &ResourceState)| {
             format!(
-                "`{id}` keeps `{}`, because the resource that it had in the earlier deploy is gone",
-                state.physical_id()
+                "`{address}` keeps `{}`, because the resource that it had in the earlier deploy is gone",
+                state.id()
             )
         };
         successors.map(warning).collect()
@@ -249,7 +260,7 @@ impl Restoration {
 
 /// Takes the deletes of the resources that return out of a plan. Their steps stay, because a failed rollback undoes the return by them.
 pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
-    for step in deletes.iter_mut().filter(|step| step.id != step.logical_id) {
+    for step in deletes.iter_mut().filter(|step| step.id != step.address) {
         let returns = |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;
         if applies.iter().any(returns) {
             step.operation = Operation::Note;
@@ -261,9 +272,9 @@ pub(super) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
 pub fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
         "the earlier deploy had `{}`, but today's value of {} needs another {}",
-        state.physical_id(),
+        state.id(),
         because.join(", "),
-        state.resource_type()
+        state.type_name()
     );
     Error::new(Code::CannotRollBack, message).hint(
         "if the value comes from an import, an output or an SSM parameter, restore that first; if it comes from `AWS::StackId`, \
@@ -275,8 +286,8 @@ pub fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
 pub(super) fn cannot_return(state: &ResourceState) -> Error {
     let message = format!(
         "the earlier deploy had `{}`, which still exists, but cdkd cannot take a {} into use again",
-        state.physical_id(),
-        state.resource_type()
+        state.id(),
+        state.type_name()
     );
     Error::new(Code::CannotRollBack, message)
         .hint("deploy the earlier app instead, which creates an empty one")

@@ -8,6 +8,8 @@ use serde_json::Value;
 use super::identity::{self, ResourceIdentity};
 use super::restoration::Earlier;
 use super::{Operation, Plan, Step};
+use crate::address::ResourceAddress;
+use crate::name::{PhysicalId, ResourceType};
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath};
 use crate::state::{Origin, Record, ResourceState};
@@ -17,7 +19,7 @@ use crate::template::DeletionPolicy;
 pub(crate) const UNKNOWN: &str = "(known after";
 
 /// The resources that a plan takes back, by their ids.
-pub type RetainedResources = BTreeMap<String, ResourceState>;
+pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
 
 /// A step that needs a name which the stack may have retained.
 pub struct WantedName<'p> {
@@ -35,7 +37,7 @@ enum Name {
 /// A resource that a stack has retained.
 pub struct Retained<'r> {
     /// The id that it had in the stack, if the history tells.
-    pub id: Option<&'r str>,
+    pub id: Option<&'r ResourceAddress>,
     pub state: &'r ResourceState,
 }
 
@@ -83,7 +85,7 @@ impl Plan {
         }
 
         // What the stack still has is shared, and has never left.
-        for (id, state) in record.resources().chain(record.pending_states()) {
+        for (id, state) in record.resource_states().chain(record.pending_resources()) {
             retained = &retained - &identity::identities(id, state);
         }
 
@@ -98,18 +100,18 @@ impl Plan {
     }
 
     /// Lets the step with an id take a resource back, instead of creating one.
-    pub fn take_back(&mut self, id: &str, state: ResourceState) {
-        let Some(step) = self.applies.iter_mut().find(|step| step.id == id) else { return };
+    pub fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
+        let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
 
         let is_uncertain = naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))
             || has_unknown_part(&attachments(&step.type_name, &step.desired));
         if is_uncertain {
-            let physical_id = state.physical_id();
-            self.warnings.push(format!("`{id}` gets `{physical_id}` back, which the stack has retained, if it is given that name again"));
+            let physical_id = state.id();
+            self.warnings.push(format!("`{address}` gets `{physical_id}` back, which the stack has retained, if it is given that name again"));
         } else {
-            step.restores = Some(state.physical_id().to_owned());
+            step.restores = Some(state.id().to_owned());
         }
-        self.taken_back.insert(id.to_owned(), state);
+        self.taken_back.insert(address.to_owned(), state);
     }
 }
 
@@ -122,7 +124,7 @@ fn is_retained_when_it_leaves(step: &Step) -> bool {
 }
 
 /// Returns the attachments that make up a resource with these properties.
-pub(crate) fn attachments(type_name: &str, properties: &Value) -> BTreeSet<ResourceIdentity> {
+pub(crate) fn attachments(type_name: &ResourceType, properties: &Value) -> BTreeSet<ResourceIdentity> {
     let described = identity::described(type_name, properties).into_iter();
     described.map(|physical| physical.identity).filter(ResourceIdentity::is_attachment).collect()
 }
@@ -133,11 +135,11 @@ fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
 
 /// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
 pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
-    let mut recorded = record.resources().chain(record.pending_states());
+    let mut recorded = record.resource_states().chain(record.pending_resources());
 
     // Policies of different roles may have the same name, which is their physical id.
-    if schema::is_expanded(retained.resource_type()) {
-        let parts = identity::identities("", retained);
+    if schema::is_expanded(retained.type_name()) {
+        let parts = identity::identities(ResourceAddress::detached(), retained);
         return recorded.any(|(id, state)| !identity::identities(id, state).is_disjoint(&parts));
     }
     recorded.any(|(_, state)| state.has_same_id(retained))
@@ -178,7 +180,7 @@ pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> Re
 
     for WantedName { step, name } in names {
         let latest_first =
-            retained.iter().rev().filter(|earlier| earlier.state.resource_type() == step.type_name);
+            retained.iter().rev().filter(|earlier| earlier.state.type_name() == step.type_name);
         let state = match name {
             Name::Properties(properties) => find_by_name(step, properties, latest_first),
             Name::Attachments(wanted) => find_attachments(step, wanted, latest_first),

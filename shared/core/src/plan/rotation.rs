@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::diff::pointer;
 use super::masked::{assume_same, undecided_pointers};
 use super::{Operation, Step};
+use crate::name::ResourceType;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, does_harm_again};
 use crate::value::Node;
@@ -32,7 +33,7 @@ pub fn refresh_secrets(schema: &TypeSchema, desired: &Node, patch: &mut Vec<Valu
 }
 
 /// Returns the property whose change makes AWS generate another value for a secret.
-pub fn changed_generator(type_name: &str, before: &Value, desired: &Value) -> Option<&'static str> {
+pub fn changed_generator(type_name: &ResourceType, before: &Value, desired: &Value) -> Option<&'static str> {
     let name = facts(type_name).generator?;
     (!schema::same(&before[name], desired.get(name)?)).then_some(name)
 }

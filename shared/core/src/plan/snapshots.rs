@@ -5,7 +5,9 @@ use serde_json::Value;
 
 use super::identity::names;
 use super::{Operation, Step};
+use crate::address::ResourceAddress;
 use crate::digest::Digest;
+use crate::name::ResourceType;
 use crate::resource_types::{Snapshot, snapshot};
 use crate::schedule::reachable;
 use crate::schema::same;
@@ -27,9 +29,9 @@ const AS_IMPORTED: &str = "imported";
 pub enum Freshness {
     Current,
     /// This source may change, but only the deploy will tell.
-    Doubtful(String),
+    Doubtful(ResourceAddress),
     /// This source changes, or has changed.
-    Outdated(String),
+    Outdated(ResourceAddress),
 }
 
 /// How the code of a function compares with what a version has captured.
@@ -41,15 +43,15 @@ pub enum CodeChange {
 }
 
 /// Whether a type is that of snapshots, and cdkd can tell when their sources change.
-pub fn has_sources(type_name: &str) -> bool {
+pub fn has_sources(type_name: &ResourceType) -> bool {
     snapshot(type_name).is_some_and(|facts| !facts.sources.is_empty())
 }
 
 /// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to show the
 /// current state of its sources, but the hash misses changes that come through references. Others may be [pinned](super::pins).
-pub fn has_hashed_id(logical_id: &str, type_name: &str) -> bool {
-    let name = logical_id.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
-    let hash = &logical_id[name.len()..];
+pub fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
+    let name = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
+    let hash = &address[name.len()..];
     // Ten decimal digits are more likely to be a date.
     let is_of_sam = hash.len() == SAM_HASH
         && SAM_KINDS.iter().any(|kind| name.ends_with(kind))
@@ -58,14 +60,14 @@ pub fn has_hashed_id(logical_id: &str, type_name: &str) -> bool {
 }
 
 /// Returns the ids of the snapshots on record that show an earlier state of their sources.
-pub fn outdated(record: &Record) -> impl Iterator<Item = &str> {
+pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     let is_outdated = |state: &ResourceState| {
         let Some(captured) = state.own().source_digest.get() else { return false };
-        let needs = state.dependencies();
+        let needs = state.dependency_list();
         let current = Capture::of(state, &needs).and_then(|capture| capture.digest(record));
         current.is_some_and(|current| current != *captured)
     };
-    record.resources().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
+    record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
@@ -81,40 +83,42 @@ pub fn has_leftovers(state: &ResourceState) -> bool {
 pub struct Capture<'c> {
     facts: &'static Snapshot,
     properties: Value,
-    needs: &'c [String],
+    needs: &'c [ResourceAddress],
 }
 
 impl<'c> Capture<'c> {
     /// Returns `None` for a resource state whose sources are not known.
-    pub fn of(state: &ResourceState, needs: &'c [String]) -> Option<Self> {
-        let facts = snapshot(state.resource_type()).filter(|facts| !facts.sources.is_empty())?;
+    pub fn of(state: &ResourceState, needs: &'c [ResourceAddress]) -> Option<Self> {
+        let facts = snapshot(state.type_name()).filter(|facts| !facts.sources.is_empty())?;
         Some(Self { facts, properties: state.properties().clone(), needs })
     }
 
     /// Whether a resource state is a part of what is captured, as a method is of its API.
     fn is_part(&self, state: &ResourceState) -> bool {
         let has_parent = |name: &str| state.properties()[name] == self.properties[name];
-        self.facts.sources.contains(&state.resource_type()) && self.facts.parent.is_some_and(has_parent)
+        self.facts.sources.contains(&state.type_name().as_str()) && self.facts.parent.is_some_and(has_parent)
     }
 
     /// Returns the resources of a record that are captured.
-    pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r str, &'r ResourceState)> {
-        let further = |id: &&str| {
-            let part = record.view(id).filter(|state| self.facts.has_indirect_parts && self.is_part(state));
-            part.into_iter().flat_map(ResourceState::dependency_ids).collect()
+    pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r ResourceAddress, &'r ResourceState)> {
+        let further = |address: &&ResourceAddress| {
+            let part =
+                record.view(address).filter(|state| self.facts.has_indirect_parts && self.is_part(state));
+            part.into_iter().flat_map(ResourceState::depends_on).collect()
         };
-        let needs = reachable(self.needs.iter().map(String::as_str), further);
-        let candidates =
-            record.resources().filter(|(_, state)| self.facts.sources.contains(&state.resource_type()));
-        let is_source = |(id, state): &(&str, &ResourceState)| {
-            names(&self.properties, state.physical_id()) || needs.contains(id) && self.is_part(state)
+        let needs = reachable(self.needs.iter(), further);
+        let candidates = record
+            .resource_states()
+            .filter(|(_, state)| self.facts.sources.contains(&state.type_name().as_str()));
+        let is_source = |(address, state): &(&ResourceAddress, &ResourceState)| {
+            names(&self.properties, state.id()) || needs.contains(address) && self.is_part(state)
         };
         candidates.filter(is_source).collect()
     }
 
     /// Returns the source that the snapshot names: its function, API or state machine.
-    pub fn subject<'r>(&self, record: &'r Record) -> Option<(&'r str, &'r ResourceState)> {
-        self.sources(record).into_iter().find(|(_, state)| names(&self.properties, state.physical_id()))
+    pub fn subject<'r>(&self, record: &'r Record) -> Option<(&'r ResourceAddress, &'r ResourceState)> {
+        self.sources(record).into_iter().find(|(_, state)| names(&self.properties, state.id()))
     }
 
     /// Returns those of the properties of a source that are captured.
@@ -142,7 +146,7 @@ impl<'c> Capture<'c> {
     /// they are on record, also those on which its template no longer makes it depend.
     fn shown_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
         state.own().source_digest.get().cloned().or_else(|| {
-            let needs = [self.needs, &state.dependencies()].concat();
+            let needs = [self.needs, &state.dependency_list()].concat();
             Capture::of(state, &needs)?.digest(record)
         })
     }
@@ -190,11 +194,11 @@ impl<'c> Capture<'c> {
 
     /// Returns what the resource state of a snapshot says that is made now. `is_wanted` says whether the templates have
     /// a resource.
-    fn state(&self, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> Option<String> {
+    fn state(&self, record: &Record, is_wanted: &dyn Fn(&ResourceAddress) -> bool) -> Option<String> {
         let has_leftovers = self.facts.parent.is_some()
-            && (record.resources().any(|(id, state)| self.is_part(state) && !is_wanted(id))
+            && (record.resource_states().any(|(id, state)| self.is_part(state) && !is_wanted(id))
                 || record
-                    .pending_states()
+                    .pending_resources()
                     .any(|(_, pending)| self.is_part(pending) && pending.destination().is_none()));
         if self.has_fresh_import(record) {
             return Some(AS_IMPORTED.to_owned());
@@ -210,7 +214,12 @@ impl<'c> Capture<'c> {
     }
 
     /// Notes in a resource state that its snapshot shows the sources as they are now.
-    pub fn note(&self, state: &mut ResourceState, record: &Record, is_wanted: &dyn Fn(&str) -> bool) {
+    pub fn note(
+        &self,
+        state: &mut ResourceState,
+        record: &Record,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) {
         state.change_own(|own| {
             own.source_digest.set(self.state(record, is_wanted));
             own.code_digest.set(self.code_digest(record, &[]));
@@ -218,7 +227,12 @@ impl<'c> Capture<'c> {
     }
 
     /// Whether a snapshot that is made now would differ from that of a resource state.
-    pub fn differs(&self, state: &ResourceState, record: &Record, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+    pub fn differs(
+        &self,
+        state: &ResourceState,
+        record: &Record,
+        is_wanted: &dyn Fn(&ResourceAddress) -> bool,
+    ) -> bool {
         let captured = state.own().source_digest.get();
         captured.is_some() && captured != self.state(record, is_wanted).as_ref()
     }

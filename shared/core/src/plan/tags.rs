@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::diff::is_reverted;
 use super::ownership::can_be_marked;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::schema::{TagShape, TypeSchema, patched};
 use crate::services::MARK;
@@ -24,10 +25,16 @@ pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<St
 ///
 /// The marks are not stored, so they never count as a difference. In the id of a resource in a nested stack,
 /// `/` replaces `~`, because not every service accepts `~` in a tag.
-pub fn mark(schema: &TypeSchema, mut properties: Value, stack: &str, logical_id: &str, token: &str) -> Value {
+pub fn mark(
+    schema: &TypeSchema,
+    mut properties: Value,
+    stack: &str,
+    address: &ResourceAddress,
+    token: &str,
+) -> Value {
     let mut marks = Map::new();
     marks.insert("cdkd:stack".into(), json!(stack));
-    marks.insert("cdkd:logical-id".into(), json!(logical_id.replace('~', "/")));
+    marks.insert("cdkd:logical-id".into(), json!(address.joined_by("/")));
     marks.insert(MARK.into(), json!(token));
     if can_be_marked(schema) {
         merge(schema, &mut properties, &marks, true);
@@ -212,18 +219,21 @@ mod tests {
     #[test]
     fn marks_come_on_top_or_not_at_all() {
         let schema = lookup("AWS::SQS::Queue").unwrap();
-        let marked = mark(&schema, json!({}), "Web", "Queue", "t");
+        let marked = mark(&schema, json!({}), "Web", &"Queue".into(), "t");
         assert!(is_marked(&schema, &marked, "t") && !is_marked(&schema, &marked, "other"));
         assert!(!is_marked(&schema, &json!({}), "t"));
         let keys: Vec<_> = marked["Tags"].as_array().unwrap().iter().map(|tag| tag["Key"].clone()).collect();
         assert_eq!(keys, ["cdkd:stack", "cdkd:logical-id", "cdkd:token"]);
         let full: Vec<Value> = (0..49).map(|n| json!({"Key": n.to_string(), "Value": "v"})).collect();
-        let unmarked = mark(&schema, json!({ "Tags": full }), "Web", "Queue", "t");
+        let unmarked = mark(&schema, json!({ "Tags": full }), "Web", &"Queue".into(), "t");
         assert_eq!(unmarked["Tags"].as_array().unwrap().len(), 49);
         // The first type allows no colon in a key, and the second only ten tags.
         for (type_name, own) in [("AWS::SSO::Application", &full[..0]), ("AWS::Glue::Schema", &full[..8])] {
             let properties = json!({ "Tags": own });
-            assert_eq!(mark(&lookup(type_name).unwrap(), properties.clone(), "Web", "R", "t"), properties);
+            assert_eq!(
+                mark(&lookup(type_name).unwrap(), properties.clone(), "Web", &"R".into(), "t"),
+                properties
+            );
         }
     }
 

@@ -58,7 +58,7 @@ impl Case {
     }
 
     fn on_record(mut self, logical_id: &str, state: ResourceState) -> Self {
-        self.record.put_resource(logical_id, state);
+        self.record.put_resource(&logical_id.into(), state);
         self
     }
 
@@ -134,7 +134,7 @@ fn a_new_stack_is_created_dependencies_first() {
 #[test]
 fn an_adoption_takes_every_resource_as_it_is_or_none() {
     let case = Case::new(queue_and_topic(&json!({})));
-    let there = |ids: &[&str]| ids.iter().map(|id| ((*id).to_owned(), format!("physical {id}"))).collect();
+    let there = |ids: &[&str]| ids.iter().map(|id| ((*id).into(), format!("physical {id}").into())).collect();
     let mut plan = case.plan().unwrap();
     adopt(&mut plan, &there(&["Queue", "Topic"])).unwrap();
     let taken = plan.applies.iter().map(|step| (step.operation, step.identifier.as_deref().unwrap()));
@@ -166,7 +166,7 @@ fn an_adoption_loses_no_resource() {
     let check = |display_name: Value, ids: &[&str]| {
         Case::new(template(display_name)).with_tree(|tree| {
             let record = Record::new(&key());
-            let there = ids.iter().map(|id| ((*id).to_owned(), "id".to_owned())).collect();
+            let there = ids.iter().map(|id| ((*id).into(), "id".into())).collect();
             let mut plan = build(tree, &record, &template::NoImports, &[])?;
             adopt(&mut plan, &there)?;
             check_adoption(tree, &record, &template::NoImports, &plan, &there)
@@ -592,7 +592,7 @@ fn a_custom_resource_waits_for_the_code_behind_its_handler() {
     let case = Case::new(template(2, 2)).on_record("Code", function("code", "nobody"));
     let plan = case.on_record("Framework", framework).on_record("Thing", identity).plan().unwrap();
     let needs: Vec<_> = plan.applies.iter().map(|step| (step.id.as_str(), step.needs.as_slice())).collect();
-    assert_eq!(needs, [("Code", [].as_slice()), ("Thing", &["Code".to_owned()])]);
+    assert_eq!(needs, [("Code", [].as_slice()), ("Thing", &["Code".into()])]);
 }
 
 #[test]
@@ -608,14 +608,14 @@ fn an_existing_resource_is_adopted_instead_of_created() {
         .on_record("Old", resource_state("AWS::SQS::Queue", "https://old", json!({}), &json!({})));
     let adopted = |logical_id: &str, physical_id: &str| {
         let mut plan = case.plan().unwrap();
-        let existing = IndexMap::from([(logical_id.to_owned(), physical_id.to_owned())]);
+        let existing = IndexMap::from([(logical_id.into(), physical_id.into())]);
         let account = "123456789012".parse().unwrap();
         adopt_existing(&mut plan, &account, &case.record, &existing).map_err(|error| error.to_string())?;
         let adopted = plan.applies.iter().filter(|step| step.operation == Operation::Adopt);
         Ok::<_, String>(adopted.filter_map(|step| step.identifier.clone()).collect::<Vec<_>>())
     };
-    assert_eq!(adopted("Q", "https://q"), Ok(vec!["https://q".to_owned()]));
-    assert_eq!(adopted("M", "abc123"), Ok(vec!["abc123".to_owned()]));
+    assert_eq!(adopted("Q", "https://q"), Ok(vec!["https://q".into()]));
+    assert_eq!(adopted("M", "abc123"), Ok(vec!["abc123".into()]));
     assert_eq!(adopted("Old", "https://old"), Ok(Vec::new()), "an earlier run has adopted it");
     for (logical_id, part) in [
         ("Old", "already in the state, as `https://old`"),
@@ -637,7 +637,8 @@ fn p14_cloudformation_reads_the_password_of_a_domain_but_no_secret_in_user_data(
     for (type_name, properties, is_accepted) in
         [("AWS::OpenSearchService::Domain", domain, true), ("AWS::EC2::Instance", instance, false)]
     {
-        let checked = super::check_service_only(type_name, &placeholders::lift(&properties, None), false);
+        let checked =
+            super::check_service_only(&type_name.into(), &placeholders::lift(&properties, None), false);
         assert_eq!(checked.is_ok(), is_accepted, "{type_name}");
     }
 }
@@ -690,6 +691,6 @@ fn attributes_that_are_not_on_record_are_read_before_anything_changes() {
     unknown["Resources"]["Topic"]["Properties"]["DisplayName"] = json!({"Fn::GetAtt": ["Queue", "Nope"]});
     assert_eq!(case(unknown).plan().unwrap_err().code(), Code::UnresolvedReference);
     let record = case(queue_and_topic(&json!({}))).record;
-    let error = template::Resources::attribute(&Recorded(&record), "Queue", "QueueName").unwrap_err();
-    assert_eq!(unread_attributes(&record, &error), [("Queue".to_owned(), "QueueName".to_owned())]);
+    let error = template::Resources::attribute(&Recorded(&record), &"Queue".into(), "QueueName").unwrap_err();
+    assert_eq!(unread_attributes(&record, &error), [("Queue".into(), "QueueName".into())]);
 }

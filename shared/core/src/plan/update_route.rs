@@ -6,6 +6,7 @@ use super::diff::{kept_by_aws, removed_write_only};
 use super::live::imported::{can_be_recorded, unconfirmed_properties};
 use super::{Operation, Step};
 use crate::json::listed;
+use crate::name::ResourceType;
 use crate::provider::{Fault, Intent};
 use crate::resource_types::{PatchFailure, facts, has_working_updates, known_failure};
 use crate::schema::{self, PropertyPath, TypeSchema, same};
@@ -29,7 +30,7 @@ pub enum Route {
 
 impl Route {
     pub fn choose(schema: &TypeSchema, before: &Value, desired: &Value) -> Self {
-        let type_name = schema.type_name.as_str();
+        let type_name = &schema.type_name;
         let failure = known_failure(type_name, before, desired);
 
         if !may_be_imported(type_name) {
@@ -51,11 +52,11 @@ impl Route {
 }
 
 /// Whether a temporary stack may get resources of a type. The properties of a secret may have its value.
-pub fn may_be_imported(type_name: &str) -> bool {
+pub fn may_be_imported(type_name: &ResourceType) -> bool {
     facts(type_name).generator.is_none()
 }
 
-fn is_known_to_work(type_name: &str) -> bool {
+fn is_known_to_work(type_name: &ResourceType) -> bool {
     services::knows(type_name) || services::has_everyday_updates(type_name) || has_working_updates(type_name)
 }
 

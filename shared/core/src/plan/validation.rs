@@ -6,8 +6,9 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use super::{Operation, is_wanted};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::name::RecordKey;
+use crate::name::{LogicalId, RecordKey, ResourceType};
 use crate::provider::schema_of;
 use crate::provider::single_resource_stack::{is_made_by_cloudformation, is_needed, known_name};
 use crate::resource_types::facts;
@@ -28,7 +29,7 @@ pub fn check_types(
     key: &RecordKey,
     template: &Template,
     conditions: &IndexMap<String, bool>,
-) -> Result<BTreeMap<String, TemplateLocation>> {
+) -> Result<BTreeMap<ResourceType, TemplateLocation>> {
     let wanted =
         template.resources.iter().filter(|(logical_id, _)| is_wanted(template, conditions, logical_id));
     let mut fine = BTreeMap::new();
@@ -48,7 +49,7 @@ pub fn check_types(
 }
 
 /// Refuses properties that are too long for Cloud Control.
-pub(super) fn check_length(type_name: &str, length: usize) -> Result<()> {
+pub(super) fn check_length(type_name: &ResourceType, length: usize) -> Result<()> {
     // AWS Cloud Control API Reference, `DesiredState` of `CreateResource`, `PatchDocument` of `UpdateResource`.
     const LONGEST: usize = 262_144;
     if length <= LONGEST {
@@ -64,7 +65,7 @@ pub(super) fn check_length(type_name: &str, length: usize) -> Result<()> {
 
 /// Refuses a resource that cdkd splits into parts, if CloudFormation would. No service ever sees it as a whole, so nobody else
 /// would notice a property that belongs to no part, or that there is no part at all.
-pub(super) fn check_parts(type_name: &str, desired: &Value) -> Result<()> {
+pub(super) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<()> {
     let Some(expansion) = facts(type_name).expansion else { return Ok(()) };
     let error = |mistake: Mistake| match mistake {
         Mistake::Missing { path } => {
@@ -100,7 +101,7 @@ pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
             format!("`{property}` names this {}, and holds a secret", schema.type_name),
         )
         .hint("name the resource by something that may be seen")
-        .detail("type", schema.type_name.as_str())
+        .detail("type", &schema.type_name)
         .detail("property", property)
     });
     let mut errors: Vec<Error> = errors.collect();
@@ -110,7 +111,7 @@ pub(super) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
 
 /// Refuses properties that cdkd cannot set, because Cloud Control does not support the type, and the code for
 /// its service does not know them. That code gets no secrets. If the resource `remains`, CloudFormation sets its properties.
-pub fn check_service_only(type_name: &str, desired: &Node, remains: bool) -> Result<()> {
+pub fn check_service_only(type_name: &ResourceType, desired: &Node, remains: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
     let is_made_by_cloudformation =
         is_made_by_cloudformation(type_name) || remains && services::is_only_way(type_name);
@@ -171,7 +172,7 @@ pub(super) fn check_missing_stack(
     operation: Operation,
     desired: &Value,
 ) -> Result<()> {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let stack = state.stack();
     // Instances would send their signals to a stack that does not exist.
     let is_known = known_name(type_name, desired).is_none_or(|known| stack == Some(known));
@@ -191,9 +192,7 @@ pub(super) fn check_missing_stack(
     }
     let (verb, hint) = match operation {
         Operation::Update => ("change", "change it with the tool that has made it"),
-        Operation::Delete
-            if deletes::identifiers(type_name, state.physical_id(), state.properties()).is_none() =>
-        {
+        Operation::Delete if deletes::identifiers(type_name, state.id(), state.properties()).is_none() => {
             ("delete", "let cdkd forget it with `cdkdctl release --resource`, and delete it yourself")
         }
         _ => return Ok(()),

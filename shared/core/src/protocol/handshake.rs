@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::step::{Draft, Effect, Machine, Next, Reply, Seen, all, out_of_step};
 use crate::error::{Error, Kind, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::references::dependents::{Dependents, UntracedValue};
 use crate::references::export_state::{
     DroppedExports, Producer, check_producer_lock, lock_of, recheck_export,
@@ -25,7 +25,7 @@ pub struct StackIntent {
     /// The producers that it imports from.
     pub sources: Vec<ImportSource>,
     /// The names that the stack and those nested in it are about to export for the first time, by record.
-    pub claims: Vec<(RecordKey, Vec<String>)>,
+    pub claims: Vec<(RecordKey, Vec<ExportName>)>,
     pub takes: ExportLoss,
     /// The resources that go, and that other stacks may hold.
     pub removed: RemovedResources,
@@ -50,7 +50,7 @@ pub enum ExportLoss {
         lost: Vec<Withdrawal>,
         /// The exports that get another value, while whatever the old value names stays. Their consumers are
         /// named in a warning (requirement E18).
-        changed: Vec<String>,
+        changed: Vec<ExportName>,
     },
 }
 
@@ -59,7 +59,7 @@ pub enum ExportLoss {
 pub struct HandshakeResult {
     pub warnings: Vec<String>,
     /// The exports through which other stacks of the run hold a removed resource until they are deployed themselves.
-    pub replaced: Vec<String>,
+    pub replaced: Vec<ExportName>,
     /// The values to remember, if the handshake has looked for them.
     pub untraced: Option<Vec<UntracedValue>>,
 }
@@ -161,7 +161,7 @@ impl Handshake {
         for (source, reply) in self.sources().zip(all(replies)?) {
             let Reply::Lock(found) = reply else { return Err(out_of_step()) };
             let lock = found.map(|found| found.lock).transpose()?;
-            let names: Vec<&str> = source.exports.iter().map(|(name, _)| name.as_str()).collect();
+            let names: Vec<&ExportName> = source.exports.iter().map(|(name, _)| name).collect();
             if names.is_empty() {
                 check_source_lock(&source.key, lock.as_ref())?;
             } else {
@@ -200,7 +200,7 @@ impl Handshake {
 
     fn check_owners(self, now: Timestamp) -> Next<Self> {
         let claims = self.parts.iter().flat_map(|part| &part.claims).filter(|(_, names)| !names.is_empty());
-        let check = |(own, names): &(RecordKey, Vec<String>)| Effect::CheckOwners {
+        let check = |(own, names): &(RecordKey, Vec<ExportName>)| Effect::CheckOwners {
             own: own.clone(),
             names: names.clone(),
             dropped: self.dropped.clone(),
@@ -213,7 +213,7 @@ impl Handshake {
         let mut queries = Vec::new();
         let mut effects = Vec::new();
         for (at, part) in self.parts.iter().enumerate() {
-            let mut ask = |query: Query, exports: Option<Vec<String>>| {
+            let mut ask = |query: Query, exports: Option<Vec<ExportName>>| {
                 queries.push((at, query));
                 effects.push(Effect::Scan { producer: part.key.clone(), exports });
             };
@@ -293,7 +293,7 @@ impl Handshake {
     /// Refuses the run if a consumer loses an export. A stack of the run may import one that gets a new value. An export that
     /// goes for good while a stack of the run imports it is held until the clean-up, and is not in `lost`.
     fn lose(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<()> {
-        let is_gone = |name: &str| {
+        let is_gone = |name: &ExportName| {
             lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
         };
         let passes = |consumer: &Consumer| self.is_inside(consumer) && !is_gone(&consumer.export);

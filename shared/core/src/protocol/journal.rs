@@ -13,9 +13,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
 use crate::error::Result;
 use crate::format::{self, Format};
+use crate::name::PhysicalId;
 use crate::provider::{Intent, Open};
 use crate::schema;
 use crate::services::Operation;
@@ -30,12 +32,12 @@ pub enum Outcome {
     Failed { code: String, message: String },
     /// The call succeeded, and the resource has this identifier now.
     #[serde(untagged)]
-    Done { identifier: String },
+    Done { identifier: PhysicalId },
 }
 
 /// Returns the paths of the nested stacks that have resource states in the record of a tree, before or after the changes
 /// of its journal.
-pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<String> {
+pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<StackPath> {
     let mut after = record.clone();
     for change in changes {
         change.apply(&mut after);
@@ -46,9 +48,9 @@ pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<String> {
 /// Returns the logical ids that the changes of a journal have removed and that the record no longer has. If
 /// one is a nested stack, its own record may still exist, because a run died after it wrote the parent and
 /// before it deleted that record.
-pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c str> {
+pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c ResourceAddress> {
     let removed = changes.iter().filter_map(|change| match change {
-        Change::Remove { logical_id } if record.resource(logical_id).is_none() => Some(logical_id.as_str()),
+        Change::Remove { address } if record.resource(address).is_none() => Some(address),
         _ => None,
     });
     removed.collect()
@@ -91,7 +93,7 @@ pub enum Entry {
         #[serde(rename = "accepted")]
         id: String,
         request_token: String,
-        identifier: Option<String>,
+        identifier: Option<PhysicalId>,
     },
     #[serde(untagged)]
     Outcome {
@@ -314,11 +316,11 @@ fn is_repeated_by_name(intent: &Intent) -> bool {
 pub fn client_token(
     nonce: &str,
     stack: &str,
-    logical_id: &str,
+    address: &ResourceAddress,
     operation: Operation,
     attempt: u64,
 ) -> String {
-    let parts = format!("{nonce}\0{stack}\0{logical_id}\0{}\0{attempt}\0", operation.name());
+    let parts = format!("{nonce}\0{stack}\0{address}\0{}\0{attempt}\0", operation.name());
     Digest::of(parts.as_bytes()).to_string()
 }
 
@@ -337,14 +339,14 @@ pub(crate) mod tests {
     pub(crate) fn intent(id: &str, operation: Operation) -> Intent {
         Intent {
             id: id.into(),
-            logical_id: "Queue".into(),
+            address: "Queue".into(),
             operation,
             type_name: "AWS::SQS::Queue".into(),
             part: String::new(),
             identifier: None,
             body: json!({"QueueName": {"$text": ["a", {"secret": "{{resolve:ssm-secure:x}}"}]}}),
             versions: BTreeMap::from([("{{resolve:ssm-secure:x}}".into(), "3".into())]),
-            then: vec![Change::Put { logical_id: "Queue".into(), state: resource_state("") }],
+            then: vec![Change::Put { address: "Queue".into(), state: resource_state("") }],
             otherwise: Vec::new(),
             provider: Some(ProviderKind::CloudControl),
             unused_name: None,
@@ -373,17 +375,17 @@ pub(crate) mod tests {
             Entry::Intent(intent("1", Operation::Create)),
             Entry::Accepted { id: "1".into(), request_token: "r".into(), identifier: Some("q".into()) },
             Entry::Outcome { id: "1".into(), outcome: Outcome::Done { identifier: "q".into() } },
-            Entry::Change(Change::Put { logical_id: "Queue".into(), state: resource_state("q") }),
+            Entry::Change(Change::Put { address: "Queue".into(), state: resource_state("q") }),
             Entry::Change(Change::Later(pending.clone())),
             Entry::Change(Change::Forget(pending)),
-            Entry::Change(Change::Remove { logical_id: "Queue".into() }),
+            Entry::Change(Change::Remove { address: "Queue".into() }),
             Entry::Intent(intent("2", Operation::Update)),
             Entry::Outcome {
                 id: "2".into(),
                 outcome: Outcome::Failed { code: "Throttling".into(), message: "slow".into() },
             },
             Entry::Change(Change::FailedUpdate {
-                logical_id: "Queue".into(),
+                address: "Queue".into(),
                 state: resource_state("q"),
                 call: "t".into(),
             }),
@@ -482,7 +484,7 @@ pub(crate) mod tests {
             deadline: Timestamp::from_millis(9),
             stack_id: "id".into(),
         };
-        let change = |id: &str| Entry::Change(Change::Remove { logical_id: id.into() });
+        let change = |id: &str| Entry::Change(Change::Remove { address: id.into() });
         let late = to_bytes(&[Entry::Intent(intent("late", Operation::Update)), change("Late")]);
         let read = |bodies: &[(u64, Vec<u8>)]| read(bodies).unwrap();
         let alone = read(&[(7, late.clone())]);
@@ -490,7 +492,7 @@ pub(crate) mod tests {
         let ours = vec![(8, to_bytes(&[fence])), (9, to_bytes(&[change("Ours")]))];
         let both = read(&[vec![(7, late.clone())], ours.clone()].concat());
         assert_eq!(both, read(&ours));
-        assert_eq!(both.changes, [Change::Remove { logical_id: "Ours".into() }]);
+        assert_eq!(both.changes, [Change::Remove { address: "Ours".into() }]);
         // A checkpoint stands for the fences before it, which need not be read.
         let checkpoint = to_bytes(&[Journal::default().checkpoint()]);
         assert_eq!(read(&[(6, checkpoint), (7, late)]).open.len(), 1);
@@ -539,7 +541,7 @@ pub(crate) mod tests {
 
     #[test]
     fn p3_another_attempt_or_body_is_another_token() {
-        let token = |nonce, attempt| client_token(nonce, "Web", "Queue", Operation::Create, attempt);
+        let token = |nonce, attempt| client_token(nonce, "Web", &"Queue".into(), Operation::Create, attempt);
         assert_eq!(token("n", 1), token("n", 1));
         assert_ne!(token("n", 1), token("n", 2));
         assert_ne!(token("n", 1), token("m", 1));
@@ -551,8 +553,8 @@ pub(crate) mod tests {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         let pending = PendingDelete { logical_id: "Queue".into(), state: resource_state("old") };
         let changes = [
-            Change::Put { logical_id: "Queue".into(), state: resource_state("old") },
-            Change::Put { logical_id: "Queue".into(), state: resource_state("new") },
+            Change::Put { address: "Queue".into(), state: resource_state("old") },
+            Change::Put { address: "Queue".into(), state: resource_state("new") },
             Change::Later(pending),
         ];
         let mut once = Record::new(&key);
@@ -571,12 +573,12 @@ pub(crate) mod tests {
     fn documents_that_a_record_and_its_journal_lead_to() {
         let nested = |id: &str| ResourceState::new(tree::NESTED, id);
         let mut record = Record::new(&RecordKey::parse("P", "us-east-1").unwrap());
-        record.put_resource("Stays", nested("s"));
-        record.put_resource("Goes", nested("g"));
-        let remove = |id: &str| Change::Remove { logical_id: id.into() };
-        let put = |id: &str| Change::Put { logical_id: id.into(), state: nested(id) };
+        record.put_resource(&"Stays".into(), nested("s"));
+        record.put_resource(&"Goes".into(), nested("g"));
+        let remove = |id: &str| Change::Remove { address: id.into() };
+        let put = |id: &str| Change::Put { address: id.into(), state: nested(id) };
         let changes = [put("New"), put("New~Inner"), remove("Goes"), remove("Gone")];
-        let paths: Vec<String> = nested_paths(&record, &changes).into_iter().collect();
+        let paths: Vec<StackPath> = nested_paths(&record, &changes).into_iter().collect();
         assert_eq!(paths, ["Goes", "New", "New~Inner", "Stays"]);
         // The record still has the resource state of `Goes`, which leads to its document.
         assert_eq!(removed_ids(&record, &changes).into_iter().collect::<Vec<_>>(), ["Gone"]);

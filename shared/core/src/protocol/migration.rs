@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::name::ResourceType;
 use crate::provider::single_resource_stack::{self, is_made_by_cloudformation, is_needed};
 use crate::provider::{
     Open, ProviderCall, ProviderKind, Routing, Subject, WITH_OPTIONS, WITH_SNAPSHOT, choose,
@@ -22,8 +23,8 @@ pub(crate) fn provider_of_open_call(
     if let Some(provider) = intent.provider {
         return provider;
     }
-    let type_name = intent.type_name.as_str();
-    let identifier = intent.identifier.as_deref().unwrap_or_default();
+    let type_name = &intent.type_name;
+    let identifier = intent.target();
     let is_stack = single_resource_stack::is_name(identifier);
     let has_options = intent.body[WITH_OPTIONS].is_object();
     let is_by_service = intent.body[WITH_SNAPSHOT] == true
@@ -52,7 +53,7 @@ pub(crate) fn provider_of_open_call(
 }
 
 /// Whether the resource that a call creates or changes is in a single-resource stack.
-fn is_in_single_resource_stack(type_name: &str, then: &[Change]) -> bool {
+fn is_in_single_resource_stack(type_name: &ResourceType, then: &[Change]) -> bool {
     then.iter().any(|change| match change {
         Change::Put { state, .. } => state.stack().is_some() || is_needed(type_name, state.properties()),
         _ => false,

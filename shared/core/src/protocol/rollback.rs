@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
 
+use crate::address::ResourceAddress;
 use crate::plan::identity::{identities, is_other_type_of};
 use crate::schedule::reachable;
 use crate::schema::is_expanded;
-use crate::state::tree::{ancestors, is_inside};
 use crate::state::{PendingDelete, Record, ResourceState};
 
 /// A step of a rollback.
@@ -19,56 +19,54 @@ use crate::state::{PendingDelete, Record, ResourceState};
 #[expect(clippy::large_enum_variant, reason = "a rollback has only one for each changed resource")]
 pub enum Undo {
     /// The run created the resource. It is deleted, unless its deletion policy keeps it.
-    Delete { logical_id: String, state: ResourceState },
+    Delete { address: ResourceAddress, state: ResourceState },
     /// The run updated the resource in place. It is updated back to what it was. If the update has failed, it may have changed
     /// only a part, or nothing.
-    Restore { logical_id: String, before: ResourceState },
+    Restore { address: ResourceAddress, before: ResourceState },
     /// The run deleted the resource to make room for a replacement. It is created again.
-    Recreate { logical_id: String, before: ResourceState },
+    Recreate { address: ResourceAddress, before: ResourceState },
     /// The run replaced the resource. The old one returns to the record, and the new one is deleted.
-    Return { logical_id: String, before: ResourceState, replacement: ResourceState },
+    Return { address: ResourceAddress, before: ResourceState, replacement: ResourceState },
     /// Only the resource state on record differs, so AWS is not called.
-    Note { logical_id: String, before: ResourceState },
+    Note { address: ResourceAddress, before: ResourceState },
 }
 
 impl Undo {
-    pub fn logical_id(&self) -> &str {
+    pub fn logical_id(&self) -> &ResourceAddress {
         match self {
-            Undo::Delete { logical_id, .. }
-            | Undo::Restore { logical_id, .. }
-            | Undo::Recreate { logical_id, .. }
-            | Undo::Return { logical_id, .. }
-            | Undo::Note { logical_id, .. } => logical_id,
+            Undo::Delete { address, .. }
+            | Undo::Restore { address, .. }
+            | Undo::Recreate { address, .. }
+            | Undo::Return { address, .. }
+            | Undo::Note { address, .. } => address,
         }
     }
 }
 
 /// Returns the steps of the rollback for these resources. [`needs`] says which ones a step waits for.
-pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
+pub fn undo(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<Undo> {
     let outdated = outdated_responses(before, now);
     let uses_outdated =
         |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
     let mut steps = Vec::new();
     for logical_id in resources {
         let step = match (before.resource(logical_id), now.resource(logical_id)) {
-            (None, Some(state)) => Undo::Delete { logical_id: logical_id.clone(), state },
+            (None, Some(state)) => Undo::Delete { address: logical_id.clone(), state },
             // An import under another type has changed only the record.
             (Some(before), Some(now))
-                if now.is_imported() && is_other_type_of(&before, now.resource_type(), now.physical_id()) =>
+                if now.is_imported() && is_other_type_of(&before, now.type_name(), now.id()) =>
             {
-                Undo::Note { logical_id: logical_id.clone(), before }
+                Undo::Note { address: logical_id.clone(), before }
             }
             (Some(before), Some(now)) if !before.is_same_resource(&now) => {
-                Undo::Return { logical_id: logical_id.clone(), before, replacement: now }
+                Undo::Return { address: logical_id.clone(), before, replacement: now }
             }
             (Some(before), Some(now)) if has_changed(&before, &now) || uses_outdated(&before) => {
-                Undo::Restore { logical_id: logical_id.clone(), before }
+                Undo::Restore { address: logical_id.clone(), before }
             }
-            (Some(before), Some(now)) if before != now => {
-                Undo::Note { logical_id: logical_id.clone(), before }
-            }
+            (Some(before), Some(now)) if before != now => Undo::Note { address: logical_id.clone(), before },
             (Some(before), None) if !before.is_doubtful() => {
-                Undo::Recreate { logical_id: logical_id.clone(), before }
+                Undo::Recreate { address: logical_id.clone(), before }
             }
             _ => continue,
         };
@@ -79,12 +77,12 @@ pub fn undo(before: &Record, now: &Record, resources: &[String]) -> Vec<Undo> {
 
 /// Returns the responses of handlers from before the run, whose place another one has taken or is going to take.
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
-    let outdated = |(id, earlier): (&str, &ResourceState)| {
+    let outdated = |(id, earlier): (&ResourceAddress, &ResourceState)| {
         let response = earlier.response()?;
         let present = now.view(id)?;
         (present.response() != Some(response) || has_changed(earlier, present)).then(|| response.to_owned())
     };
-    before.resources().filter_map(outdated).collect()
+    before.resource_states().filter_map(outdated).collect()
 }
 
 /// Whether the run may have changed a resource in AWS.
@@ -95,7 +93,7 @@ pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
         || before.generated_secrets() != now.generated_secrets()
         || before.rank() != now.rank()
         || has_failed(before, now)
-        || is_expanded(now.resource_type()) && identities("", before) != identities("", now)
+        || is_expanded(now.type_name()) && identities(ResourceAddress::detached(), before) != identities(ResourceAddress::detached(), now)
         || now.is_incomplete() && before != now
         || now.changed_by_hand().any(is_new)
 }
@@ -108,32 +106,35 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
 
 /// Returns for each step those that come before it: the ones on which its resource has depended before the run, also through
 /// unchanged resources. `before` has only the resources of the plan.
-pub fn needs(steps: &[Undo], before: &Record, now: &Record) -> IndexMap<String, Vec<String>> {
-    let own = |id: &str| {
-        before.view(id).or_else(|| now.view(id)).map(ResourceState::dependencies).unwrap_or_default()
+pub fn needs(
+    steps: &[Undo],
+    before: &Record,
+    now: &Record,
+) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
+    let own = |id: &ResourceAddress| {
+        before.view(id).or_else(|| now.view(id)).map(ResourceState::dependency_list).unwrap_or_default()
     };
     let earlier = || steps.iter().filter(|step| !matches!(step, Undo::Delete { .. })).map(Undo::logical_id);
     // The resources of a nested stack get its parameters, and give it its outputs.
-    let direct = |id: &String| {
-        let inside = earlier().filter(|other| is_inside(other, id)).map(str::to_owned);
-        ancestors(id).chain([id.as_str()]).flat_map(own).chain(inside).collect()
+    let direct = |id: &ResourceAddress| {
+        let inside = earlier().filter(|other| other.is_inside(id)).cloned();
+        id.ancestors().chain([id.clone()]).flat_map(|address| own(&address)).chain(inside).collect()
     };
 
-    let reached: IndexMap<&str, _> = earlier().map(|id| (id, reachable([id.to_owned()], direct))).collect();
-    let needs_of = |id: &str| {
+    let reached: IndexMap<&ResourceAddress, _> =
+        earlier().map(|id| (id, reachable([id.to_owned()], direct))).collect();
+    let needs_of = |id: &ResourceAddress| {
         let all = reached.get(id).into_iter().flatten();
         // A record between two templates may have a circle, within which no step waits.
-        all.filter(|other| reached.get(other.as_str()).is_some_and(|back| !back.contains(id)))
-            .cloned()
-            .collect()
+        all.filter(|other| reached.get(other).is_some_and(|back| !back.contains(id))).cloned().collect()
     };
     steps.iter().map(|step| (step.logical_id().to_owned(), needs_of(step.logical_id()))).collect()
 }
 
 /// Returns the pending delete of a resource state that was replaced. The same value removes it from the list if the
 /// resource state returns.
-pub fn pending(logical_id: &str, state: &ResourceState) -> PendingDelete {
-    PendingDelete { logical_id: logical_id.to_owned(), state: state.clone() }
+pub fn pending(address: &ResourceAddress, state: &ResourceState) -> PendingDelete {
+    PendingDelete::new(address, state.clone())
 }
 
 #[cfg(test)]
@@ -157,46 +158,43 @@ mod tests {
             ("Changed", resource_state("c", Timestamp::from_millis(1))),
             ("Replaced", resource_state("r1", Timestamp::from_millis(1))),
         ] {
-            before.put_resource(logical_id, r);
+            before.put_resource(&logical_id.into(), r);
         }
         let mut noted = resource_state("n", Timestamp::from_millis(1));
-        before.put_resource("Noted", noted.clone());
-        before.put_resource("Tried", resource_state("t", Timestamp::from_millis(1)));
+        before.put_resource(&"Noted".into(), noted.clone());
+        before.put_resource(&"Tried".into(), resource_state("t", Timestamp::from_millis(1)));
         noted.set_dependencies(&["Same".into()]);
         let mut now = before.clone();
-        now.put_resource("Changed", resource_state("c", Timestamp::from_millis(2)));
-        now.put_resource("Replaced", resource_state("r2", Timestamp::from_millis(2)));
-        now.put_resource("New", resource_state("new", Timestamp::from_millis(1)));
-        now.put_resource("Noted", noted);
+        now.put_resource(&"Changed".into(), resource_state("c", Timestamp::from_millis(2)));
+        now.put_resource(&"Replaced".into(), resource_state("r2", Timestamp::from_millis(2)));
+        now.put_resource(&"New".into(), resource_state("new", Timestamp::from_millis(1)));
+        now.put_resource(&"Noted".into(), noted);
         let mut tried = resource_state("t", Timestamp::from_millis(1));
         tried.note_failed_update(&resource_state("t", Timestamp::from_millis(2)), "call");
-        now.put_resource("Tried", tried);
-        let order: Vec<String> = ["Tried", "Noted", "New", "Replaced", "Changed", "Same"]
-            .iter()
-            .map(|id| (*id).to_owned())
-            .collect();
+        now.put_resource(&"Tried".into(), tried);
+        let order = ["Tried", "Noted", "New", "Replaced", "Changed", "Same"].map(ResourceAddress::from);
         assert_eq!(
             undo(&before, &now, &order),
             [
                 Undo::Restore {
-                    logical_id: "Tried".into(),
+                    address: "Tried".into(),
                     before: resource_state("t", Timestamp::from_millis(1))
                 },
                 Undo::Note {
-                    logical_id: "Noted".into(),
+                    address: "Noted".into(),
                     before: resource_state("n", Timestamp::from_millis(1))
                 },
                 Undo::Delete {
-                    logical_id: "New".into(),
+                    address: "New".into(),
                     state: resource_state("new", Timestamp::from_millis(1))
                 },
                 Undo::Return {
-                    logical_id: "Replaced".into(),
+                    address: "Replaced".into(),
                     before: resource_state("r1", Timestamp::from_millis(1)),
                     replacement: resource_state("r2", Timestamp::from_millis(2))
                 },
                 Undo::Restore {
-                    logical_id: "Changed".into(),
+                    address: "Changed".into(),
                     before: resource_state("c", Timestamp::from_millis(1))
                 },
             ]
@@ -213,8 +211,8 @@ mod tests {
             for (id, needs) in resources {
                 let mut state = ResourceState::new("AWS::Test::Thing", id);
                 state.set_properties(json!({ "Version": version }));
-                state.set_dependencies(&needs.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
-                record.put_resource(id, state);
+                state.set_dependencies(&needs.split_whitespace().map(Into::into).collect::<Vec<_>>());
+                record.put_resource(&(*id).into(), state);
             }
             record
         };
@@ -222,7 +220,7 @@ mod tests {
         let now =
             record(&[("Policy", "Hook"), ("Hook", ""), ("Handler", "Policy"), ("Hen", ""), ("Egg", "")], 2);
 
-        let steps = undo(&before, &now, &before.ids().map(str::to_owned).collect::<Vec<_>>());
+        let steps = undo(&before, &now, &before.addresses().cloned().collect::<Vec<_>>());
         let expected = json!({ "Policy": [], "Hook": ["Policy"], "Hen": ["Policy"], "Egg": ["Policy"] });
         assert_eq!(json!(needs(&steps, &before, &now)), expected);
     }

@@ -4,8 +4,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::address::ResourceAddress;
 use crate::format::Format;
-use crate::name::RecordKey;
+use crate::name::{RecordKey, ResourceType};
 use crate::provider::{Progress, ProviderResult, Status};
 use crate::state::Record;
 
@@ -20,8 +21,9 @@ pub struct StabilizingStack {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StabilizingResource {
-    pub logical_id: String,
-    pub type_name: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
+    pub type_name: ResourceType,
     /// The token of the request with which Cloud Control creates the resource.
     pub request_token: String,
 }
@@ -39,12 +41,12 @@ impl StabilizingStack {
     /// Returns what a record says about such resources, or `None` if it has none.
     pub fn of(key: &RecordKey, record: &Record) -> Option<Self> {
         let resources: Vec<StabilizingResource> = record
-            .resources()
+            .resource_states()
             .filter_map(|(logical_id, state)| {
                 Some(StabilizingResource {
                     request_token: state.stabilizing()?.to_owned(),
-                    logical_id: logical_id.to_owned(),
-                    type_name: state.resource_type().to_owned(),
+                    address: logical_id.to_owned(),
+                    type_name: state.type_name().to_owned(),
                 })
             })
             .collect();
@@ -93,15 +95,15 @@ mod tests {
     fn p31_what_is_noted_about_resources_that_settle_later() {
         let key = RecordKey::parse("Web", "us-east-1").unwrap();
         let mut record = Record::new(&key);
-        record.put_resource("Bucket", ResourceState::new("AWS::S3::Bucket", "b"));
+        record.put_resource(&"Bucket".into(), ResourceState::new("AWS::S3::Bucket", "b"));
         assert_eq!(StabilizingStack::of(&key, &record), None);
         let mut state = ResourceState::new("AWS::CloudFront::Distribution", "E1");
         state.set_stabilizing(Some("token"));
-        record.put_resource("Site", state.clone());
+        record.put_resource(&"Site".into(), state.clone());
         let noted = StabilizingStack::of(&key, &record).unwrap();
         assert_eq!(noted.key("team"), "cdkd-settling/team/us-east-1/Web.json");
         assert_eq!(noted.resources.len(), 1);
-        assert_eq!((&*noted.resources[0].logical_id, &*noted.resources[0].request_token), ("Site", "token"));
+        assert_eq!((&*noted.resources[0].address, &*noted.resources[0].request_token), ("Site", "token"));
         state.set_stabilizing(None);
         assert_eq!(state.stabilizing(), None);
     }

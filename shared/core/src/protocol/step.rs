@@ -10,8 +10,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::journal::{Entry, Journal};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, PhysicalId, RecordKey, ResourceType};
 use crate::provider::{Intent, Progress, ProviderResult};
 use crate::references::dependents::Dependents;
 use crate::references::export_state::DroppedExports;
@@ -85,11 +86,11 @@ pub enum Effect {
     ReadRecord { key: RecordKey, unless: Option<String> },
     /// Checks in all records of the region that no other stack owns one of the names
     /// ([`crate::references::export_state::conflicts`]). The response is [`Reply::Done`], or the refusal.
-    CheckOwners { own: RecordKey, names: Vec<String>, dropped: DroppedExports },
+    CheckOwners { own: RecordKey, names: Vec<ExportName>, dropped: DroppedExports },
     /// Looks for consumers of a stack, or of some of its exports: lists all records, then reads the locks,
     /// then the records. This does not happen at a single moment, but it sees all that was written before it
     /// began. The response is [`Reply::Scanned`].
-    Scan { producer: RecordKey, exports: Option<Vec<String>> },
+    Scan { producer: RecordKey, exports: Option<Vec<ExportName>> },
     /// Looks for the stacks that hold resources, in the same way. The response is [`Reply::Dependents`].
     FindDependents { producer: RecordKey, removed: Box<RemovedResources> },
     /// Stores entries in the journal ([`super::fence::Append`]), then applies their changes to the record in
@@ -101,9 +102,9 @@ pub enum Effect {
     Poll { request_token: String },
     /// Looks for the delete of a resource among the requests since a time. The
     /// response is [`Reply::Found`].
-    FindDelete { type_name: String, identifier: String, since: Timestamp },
+    FindDelete { type_name: ResourceType, identifier: PhysicalId, since: Timestamp },
     /// Reads a resource. The response is [`Reply::Model`].
-    ReadModel { type_name: String, identifier: String },
+    ReadModel { type_name: ResourceType, identifier: PhysicalId },
     /// Deletes what a failed create has left, if it is proven that the create has made it. The response is
     /// [`Reply::Is`], and says whether the create may be tried again.
     Discard(PendingDelete),
@@ -114,10 +115,10 @@ pub enum Effect {
     /// [`Reply::Number`].
     Number,
     /// Warns that AWS could not delete a resource. The response is [`Reply::Done`].
-    Warn { logical_id: String, identifier: String, error: Error },
+    Warn { address: ResourceAddress, identifier: PhysicalId, error: Error },
     /// Waits until the service of this resource type may get a further call (requirement P7). The response is
     /// [`Reply::Done`].
-    WaitForTurn { type_name: String },
+    WaitForTurn { type_name: ResourceType },
 }
 
 /// The state to which a record is brought.

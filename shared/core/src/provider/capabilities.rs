@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::temporary_stack::NOT_ROLLED_BACK;
+use crate::name::ResourceType;
 use crate::schema;
 use crate::state::ProvisionedBy;
 
@@ -117,7 +118,7 @@ impl ProviderKind {
     }
 
     /// Whether the provider has a way to read resources of a type.
-    pub fn can_read_type(self, type_name: &str) -> bool {
+    pub fn can_read_type(self, type_name: &ResourceType) -> bool {
         self != Self::CloudControl || schema::lookup(type_name).is_some_and(|schema| schema.provisionable())
     }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::single_resource_stack::is_needed;
 use super::{ProviderKind, States, WITH_OPTIONS, reading};
 use crate::error::{Code, Error, Result, nearest};
-use crate::name::{Account, Region};
+use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, Next, Operation, Task};
@@ -20,10 +20,10 @@ use crate::value::Node;
 #[derive(Clone, Copy)]
 pub enum Subject<'a> {
     /// Resources of a type in general.
-    Type(&'a str),
+    Type(&'a ResourceType),
     /// A resource in a plan, with its properties and its state if it has one of this type.
     Planned {
-        type_name: &'a str,
+        type_name: &'a ResourceType,
         properties: &'a Value,
         state: Option<&'a ResourceState>,
     },
@@ -45,8 +45,8 @@ pub struct Routing {
 #[derive(Clone, Copy)]
 pub struct ProviderCall<'a> {
     pub operation: Operation,
-    pub type_name: &'a str,
-    pub identifier: &'a str,
+    pub type_name: &'a ResourceType,
+    pub identifier: &'a PhysicalId,
     /// The desired state, the patch, or the options of a delete.
     pub body: &'a Node,
     /// The resource state of what is updated or deleted. A part has none.
@@ -58,7 +58,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
     let (type_name, state) = match subject {
         Subject::Type(type_name) => (type_name, None),
         Subject::Planned { type_name, state, .. } => (type_name, state),
-        Subject::Existing(state) => (state.resource_type(), Some(state)),
+        Subject::Existing(state) => (state.type_name(), Some(state)),
         Subject::Call(_, call) if call.operation == Operation::Create => (call.type_name, None),
         Subject::Call(_, call) => (call.type_name, call.state),
     };
@@ -97,8 +97,8 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
     }
 }
 
-fn for_whole_resource(type_name: &str) -> ProviderKind {
-    match type_name {
+fn for_whole_resource(type_name: &ResourceType) -> ProviderKind {
+    match type_name.as_str() {
         NESTED => ProviderKind::Nested,
         _ if schema::is_expanded(type_name) => ProviderKind::Expansion,
         _ => ProviderKind::CloudControl,
@@ -134,7 +134,7 @@ impl ProviderCall<'_> {
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType` if no provider knows the type.
-pub fn schema_of(type_name: &str) -> Result<Cow<'static, TypeSchema>> {
+pub fn schema_of(type_name: &ResourceType) -> Result<Cow<'static, TypeSchema>> {
     if schema::is_expanded(type_name) || schema::is_custom(type_name) {
         return Ok(Cow::Owned(TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() }));
     }
@@ -142,7 +142,7 @@ pub fn schema_of(type_name: &str) -> Result<Cow<'static, TypeSchema>> {
 }
 
 /// Returns the error for a type that does not exist.
-pub fn unknown_type(type_name: &str) -> Error {
+pub fn unknown_type(type_name: &ResourceType) -> Error {
     let message = format!("cdkd cannot provision the type {type_name}");
     let hint = if type_name.starts_with("AWS::Serverless::") {
         format!("add `{SAM}` to the `Transform` of the template, with `stack.addTransform` in CDK")

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Intent, Progress, Status};
 use crate::arn::Arn;
-use crate::name::Region;
+use crate::name::{PhysicalId, Region};
 use crate::text::clipped;
 use crate::timestamp::Timestamp;
 
@@ -68,7 +68,7 @@ pub async fn diagnose(
         "HandlerFailed" => handler_log(sources, intent, TRIES).await,
         "HandlerSilent" => handler_log(sources, intent, 1).await,
         _ if intent.type_name == ECS_SERVICE && intent.operation != Operation::Delete => {
-            stop_reasons(sources, region, intent, progress.identifier.as_deref()).await
+            stop_reasons(sources, region, intent, progress.identifier.as_ref()).await
         }
         _ => None,
     };
@@ -224,10 +224,10 @@ async fn stop_reasons(
     sources: &impl Sources,
     region: &Region,
     intent: &Intent,
-    identifier: Option<&str>,
+    identifier: Option<&PhysicalId>,
 ) -> Option<String> {
     let (service, cluster) = match identifier
-        .or(intent.identifier.as_deref())
+        .or(intent.identifier.as_ref())
         .and_then(|identifier| identifier.split_once('|'))
     {
         Some((arn, cluster)) => (arn.rsplit('/').next()?, cluster),

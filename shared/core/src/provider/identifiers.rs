@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::single_resource_stack;
-use crate::name::{Account, Region};
+use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
 use crate::schema::{self, TypeSchema};
 use crate::services::{self, deletes};
@@ -13,11 +13,11 @@ use crate::value::MASK;
 /// Returns the types and identifiers by which Cloud Control knows the resources of a resource state. If a resource was
 /// not created through Cloud Control, its state has the physical id of CloudFormation or of the command line tool,
 /// which may differ from the identifier. Resource states before version 7 do not say how it was created.
-pub fn identifiers(state: &ResourceState) -> Vec<(String, String)> {
+pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let properties = state.properties();
-    let current = |(type_name, identifier): (String, String)| {
-        let identifier = schema::identifier_after_update(&type_name, identifier, properties);
-        (type_name, identifier)
+    let current = |(type_name, identifier): (ResourceType, PhysicalId)| {
+        let identifier = schema::identifier_after_update(&type_name, identifier.into(), properties);
+        (type_name, identifier.into())
     };
     identifiers_on_record(state).into_iter().map(current).collect()
 }
@@ -27,25 +27,26 @@ pub fn identifier_of_adopted(
     schema: &TypeSchema,
     account: &Account,
     region: &Region,
-    physical_id: &str,
+    physical_id: &PhysicalId,
     properties: &Value,
-) -> Option<String> {
+) -> Option<PhysicalId> {
     services::identifier_of_only_way(&schema.type_name, physical_id, properties)
         .or_else(|| schema::identifier_of_reference(schema, account, region, physical_id, properties))
+        .map(Into::into)
 }
 
-fn identifiers_on_record(state: &ResourceState) -> Vec<(String, String)> {
-    let type_name = state.resource_type();
-    let physical_id = state.physical_id();
+fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
+    let type_name = state.type_name();
+    let physical_id = state.id();
     let properties = state.properties();
     if !state.lists_parts()
         && let Some(parts) = schema::expand(type_name, properties)
     {
         let parts = parts.into_iter();
-        return parts.filter_map(|part| Some((part.type_name.to_owned(), part.identifier?))).collect();
+        return parts.filter_map(|part| Some((part.type_name.into(), part.identifier?.into()))).collect();
     }
     if schema::is_expanded(type_name) {
-        return state.cloud_control_resources();
+        return state.cloud_control_parts();
     }
     let stack = state.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
@@ -55,41 +56,47 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(String, String)> {
             // The command line tool has made it.
             None => deletes::identifiers(type_name, physical_id, properties),
         };
-        return known.into_iter().flatten().map(|identifier| (type_name.to_owned(), identifier)).collect();
+        return known
+            .into_iter()
+            .flatten()
+            .map(|identifier| (type_name.to_owned(), identifier.into()))
+            .collect();
     }
     let model = state.model();
     if model.get("Id").is_none()
         && let Some(rule) = deletes::rule(type_name, physical_id, properties)
     {
-        return vec![(type_name.to_owned(), rule)];
+        return vec![(type_name.to_owned(), rule.into())];
     }
     if let Some(arn) = unrecorded_arn(state, &model) {
-        return vec![(type_name.to_owned(), arn)];
+        return vec![(type_name.to_owned(), arn.into())];
     }
     if !state.is_by_cloud_control()
         && !facts(type_name).physical_id_is_identifier
         && let Some(schema) = schema::lookup(type_name)
         && let Some(identifier) = tool_identifier(state)
-            .or_else(|| schema::identifier(&schema, &model))
-            .or_else(|| schema::identifier_with(&schema, physical_id, &model))
+            .or_else(|| schema::identifier(&schema, &model).map(Into::into))
+            .or_else(|| schema::identifier_with(&schema, physical_id, &model).map(Into::into))
     {
         return vec![(type_name.to_owned(), identifier)];
     }
-    state.cloud_control_resources()
+    state.cloud_control_parts()
 }
 
 /// Returns the identifier for Cloud Control if the physical id of a resource state has a form that only the command
 /// line tool uses, or is the compound identifier itself.
-pub(crate) fn tool_identifier(state: &ResourceState) -> Option<String> {
-    let type_name = state.resource_type();
-    let id = state.physical_id();
+pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
+    let type_name = state.type_name();
+    let id = state.id();
     let parts: Vec<&str> = id.split('|').collect();
     match facts(type_name).tool_id {
-        Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id),
+        Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id).map(Into::into),
         Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
-            identifier(&parts, Some(state.properties()))
+            identifier(&parts, Some(state.properties())).map(Into::into)
         }
-        Some(ToolId::Unrelated) => schema::identifier(&*schema::lookup(type_name)?, &state.model()),
+        Some(ToolId::Unrelated) => {
+            schema::identifier(&*schema::lookup(type_name)?, &state.model()).map(Into::into)
+        }
         _ if parts.len() == 1 => None,
         _ => {
             let schema = schema::lookup(type_name)?;
@@ -100,17 +107,17 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<String> {
 
 /// Returns the ARN that Cloud Control wants, if the command line tool has not recorded it.
 fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
-    let id = state.physical_id();
-    let (attribute, arn) = facts(state.resource_type()).unrecorded_arn?(&id.split('|').collect::<Vec<_>>())?;
+    let id = state.id();
+    let (attribute, arn) = facts(state.type_name()).unrecorded_arn?(&id.split('|').collect::<Vec<_>>())?;
     (model.get(attribute).is_none() && !id.starts_with("arn:")).then_some(arn)
 }
 
 /// Returns an identifier with the region and the account, if it has `*` or masks in their places.
-pub fn located(identifier: &str, account: &Account, region: &Region) -> String {
+pub fn located(identifier: &PhysicalId, account: &Account, region: &Region) -> PhysicalId {
     let here = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
     let identifier = identifier.replacen(UNLOCATED_APPSYNC, &here, 1);
     if !identifier.starts_with("arn:") {
-        return identifier;
+        return identifier.into();
     }
 
     let parts = identifier.split(':').enumerate().map(|part| match part {
@@ -118,5 +125,5 @@ pub fn located(identifier: &str, account: &Account, region: &Region) -> String {
         (4, MASK) => account.as_str(),
         (_, other) => other,
     });
-    parts.collect::<Vec<_>>().join(":")
+    parts.collect::<Vec<_>>().join(":").into()
 }

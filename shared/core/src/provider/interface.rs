@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::{Intent, Open, Progress, ProviderResult, Sent, Status, refusal};
 use crate::error::Result;
+use crate::name::{PhysicalId, ResourceType};
 use crate::services::{NOT_STABILIZED, Next, ServiceRequest, ServiceResult, Task};
 use crate::state::ResourceState;
 use crate::timestamp::Timestamp;
@@ -23,8 +24,8 @@ use crate::timestamp::Timestamp;
 /// A resource as a provider knows it.
 #[derive(Clone, Copy)]
 pub struct Address<'a> {
-    pub type_name: &'a str,
-    pub identifier: &'a str,
+    pub type_name: &'a ResourceType,
+    pub identifier: &'a PhysicalId,
     /// Its state, for types whose identifier does not say everything.
     pub state: Option<&'a ResourceState>,
     /// The call that is changing it. Its secrets are not on record yet.
@@ -33,8 +34,8 @@ pub struct Address<'a> {
 
 impl<'a> Address<'a> {
     /// Returns the resource that a call changes. Only the response to a create may tell its `identifier`.
-    pub fn from_call(call: Sent<'a>, identifier: Option<&'a str>) -> Self {
-        let identifier = identifier.or(call.intent.identifier.as_deref()).unwrap_or_default();
+    pub fn from_call(call: Sent<'a>, identifier: Option<&'a PhysicalId>) -> Self {
+        let identifier = identifier.unwrap_or(call.intent.target());
         Self { type_name: &call.intent.type_name, identifier, state: call.state, call: Some(call.intent) }
     }
 }
@@ -77,9 +78,9 @@ pub trait Provider {
     /// [`crate::services::has_existence_check`].
     fn find_existing<'a>(
         &'a self,
-        _type_name: &'a str,
+        _type_name: &'a ResourceType,
         _desired: &'a Value,
-    ) -> Pending<'a, ProviderResult<Option<String>>> {
+    ) -> Pending<'a, ProviderResult<Option<PhysicalId>>> {
         Box::pin(ready(Ok(None)))
     }
 
@@ -141,7 +142,7 @@ pub async fn call_service(
                 return Ok(Progress {
                     request_token: checkpoint.to_string(),
                     status: Status::InProgress,
-                    identifier,
+                    identifier: identifier.map(Into::into),
                     model: None,
                     retry_after: Some(checkpoint.next_poll(now())),
                 });
@@ -159,5 +160,11 @@ pub async fn call_service(
             && !["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb));
         responses.push(response);
     };
-    Ok(Progress { request_token: String::new(), status, identifier, model, retry_after: None })
+    Ok(Progress {
+        request_token: String::new(),
+        status,
+        identifier: identifier.map(Into::into),
+        model,
+        retry_after: None,
+    })
 }

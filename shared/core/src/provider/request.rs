@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::ProviderKind;
 use super::single_resource_stack::is_made_by_cloudformation;
+use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::name::{Account, Region};
+use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::services::{self, Operation, Task, deletes};
 use crate::state::{Change, ResourceState};
 use crate::timestamp::Timestamp;
@@ -21,16 +22,17 @@ pub struct Intent {
     /// The id is unique within the journal.
     #[serde(rename = "intent")]
     pub id: String,
-    pub logical_id: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
     pub operation: Operation,
     /// The type that Cloud Control is asked for. For a part of an expanded type, this is the type of the
     /// part.
     #[serde(rename = "type")]
-    pub type_name: String,
+    pub type_name: ResourceType,
     /// The key of the part that the call is about. It is empty for a type that is not expanded.
     pub part: String,
     /// The identifier of the resource. A create has one only if the desired state determines it.
-    pub identifier: Option<String>,
+    pub identifier: Option<PhysicalId>,
     /// For a create, this is the desired state, and for an update the patch. The document form (see
     /// [`crate::value`]) has references instead of secrets.
     pub body: Value,
@@ -46,11 +48,11 @@ pub struct Intent {
     pub provider: Option<ProviderKind>,
     /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (requirement P2).
     /// It is empty if the read has found nothing by other properties, so that any identifier is new.
-    pub unused_name: Option<String>,
+    pub unused_name: Option<PhysicalId>,
     /// For a create that a service may answer with the latest resource that exists, the identifier of that one before the first
     /// try. See [`services::may_return_latest`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub latest: Option<String>,
+    pub latest: Option<PhysicalId>,
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denies_replacement: bool,
@@ -64,13 +66,20 @@ pub struct Intent {
     pub at: Timestamp,
 }
 
+impl Intent {
+    /// Returns the resource that the call is about. A create may not know it yet.
+    pub fn target(&self) -> &PhysicalId {
+        self.identifier.as_ref().unwrap_or(PhysicalId::unknown())
+    }
+}
+
 /// A call that was intended and has no outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Open {
     pub intent: Intent,
     pub request_token: Option<String>,
-    pub identifier: Option<String>,
+    pub identifier: Option<PhysicalId>,
 }
 
 /// A call whose intent is in the journal.
@@ -98,7 +107,7 @@ impl<'a> Sent<'a> {
             operation: self.intent.operation,
             account,
             region,
-            identifier: if is_create { "" } else { self.intent.identifier.as_deref().unwrap_or_default() },
+            identifier: if is_create { PhysicalId::unknown() } else { self.intent.target() },
             before: &states.before,
             desired: &states.desired,
             again: self.again,
@@ -116,11 +125,11 @@ pub fn mark(client_token: &str) -> &str {
 
 /// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
 pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Value {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let properties = state.properties();
     let options = deletes::options(type_name, properties, takes_snapshot);
-    let lacks_id = state.model().get("Id").is_none()
-        && deletes::rule(type_name, state.physical_id(), properties).is_some();
+    let lacks_id =
+        state.model().get("Id").is_none() && deletes::rule(type_name, state.id(), properties).is_some();
     let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
     if takes_snapshot || is_special && state.stack().is_none() {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::error::{Code, Error};
+use crate::name::PhysicalId;
 use crate::timestamp::Timestamp;
 
 /// The response of a provider.
@@ -14,7 +15,7 @@ pub struct Progress {
     pub request_token: String,
     pub status: Status,
     /// The identifier of the resource. It may be known while the request is still in progress.
-    pub identifier: Option<String>,
+    pub identifier: Option<PhysicalId>,
     /// The properties of the resource, if the response contains them.
     pub model: Option<Value>,
     /// When to ask again.

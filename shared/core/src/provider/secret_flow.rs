@@ -1,7 +1,7 @@
 //! Says which secrets can have reached a resource (requirement S24).
 
 use super::Address;
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, RecordKey, ResourceType};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::secrets::chance::KnownTexts;
@@ -28,7 +28,7 @@ impl Address<'_> {
             visible.add(text);
         }
         if reads_secrets {
-            record.resources().for_each(|(_, state)| visible.add(state.physical_id()));
+            record.resource_states().for_each(|(_, state)| visible.add(state.id()));
             if let Some(desired) = states.first() {
                 visible.add_all(desired.properties());
             }
@@ -37,8 +37,8 @@ impl Address<'_> {
         states.extend(self.state);
         // Other resources of its service write into it, as policies do into a role.
         if !facts(self.type_name).shared_lists.is_empty() {
-            let others = record.resources().map(|(_, state)| state);
-            states.extend(others.filter(|state| service(state.resource_type()) == service(self.type_name)));
+            let others = record.resource_states().map(|(_, state)| state);
+            states.extend(others.filter(|state| service(state.type_name()) == service(self.type_name)));
         }
 
         let mut sent: Vec<Node> =
@@ -48,7 +48,7 @@ impl Address<'_> {
     }
 }
 
-fn service(type_name: &str) -> Option<&str> {
+fn service(type_name: &ResourceType) -> Option<&str> {
     type_name.split("::").nth(1)
 }
 
@@ -66,7 +66,12 @@ mod tests {
         let key = RecordKey::parse("Shop", "us-east-1").unwrap();
         let mut state = ResourceState::new(type_name, "orders-1");
         state.set_properties(properties);
-        let address = Address { type_name, identifier: "orders-1", state: Some(&state), call: None };
+        let address = Address {
+            type_name: &type_name.into(),
+            identifier: &"orders-1".into(),
+            state: Some(&state),
+            call: None,
+        };
         let flow = address.secret_flow(&"123456789012".parse().unwrap(), &key, &Record::new(&key));
 
         let plain =

@@ -6,26 +6,27 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value, json};
 
 use super::identifiers;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::name::StackName;
+use crate::name::{PhysicalId, ResourceType, StackName};
 use crate::references::remains::Address;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, patched};
 use crate::services::{self, deletes};
 use crate::state::ResourceState;
-use crate::state::tree::{NESTED, parts};
+use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::{
     self, APPLICATION, ATTRIBUTES, STACK_NAME, STACK_PREFIX, TRANSFORM, WAIT_CONDITION,
 };
 use crate::value::{MASK, Secret};
 
 /// Whether an identifier is the name of such a stack. Its type does not tell: Cloud Control may support it by now.
-pub fn is_name(identifier: &str) -> bool {
+pub fn is_name(identifier: &PhysicalId) -> bool {
     identifier.starts_with(STACK_PREFIX)
 }
 
 /// Whether a resource needs a single-resource stack, because of its type or its attributes.
-pub fn is_needed(type_name: &str, properties: &Value) -> bool {
+pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) || cloudformation_only::is_needed(type_name, properties)
 }
 
@@ -33,7 +34,7 @@ pub fn is_needed(type_name: &str, properties: &Value) -> bool {
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.
-pub fn check_limits(type_name: &str, desired: &Value) -> Result<()> {
+pub fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<()> {
     // AWS CloudFormation User Guide, "Quotas". Some kilobytes are left for the rest of the template.
     let message = if desired.to_string().len() > 1_000_000 {
         format!("the properties of a resource of the type {type_name} are longer than 1,000,000 bytes")
@@ -57,7 +58,7 @@ const DATA: &str = "Data0";
 const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
 
 /// Whether CloudFormation makes resources of this type.
-pub fn is_made_by_cloudformation(type_name: &str) -> bool {
+pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
     type_name != NESTED
         && !schema::is_custom(type_name)
         && !schema::is_expanded(type_name)
@@ -67,13 +68,13 @@ pub fn is_made_by_cloudformation(type_name: &str) -> bool {
 
 /// Returns the URL of the handle at which a wait condition looks for signals. CloudFormation accepts a handle only from the stack
 /// of the condition, so the condition is added to the stack of the handle, and is deleted with it.
-pub fn handle<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
+pub fn handle<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if type_name == WAIT_CONDITION { properties["Handle"].as_str() } else { None }
 }
 
 /// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle.
 pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
-    handle(state.resource_type(), state.properties()).is_some() && Address::of(state).is_none()
+    handle(state.type_name(), state.properties()).is_some() && Address::of(state).is_none()
 }
 
 /// Adds a wait condition to the template of its handle. `mark` tells it from an earlier one, because CloudFormation cannot
@@ -101,7 +102,7 @@ pub fn with_condition(mut of_handle: Value, of_condition: &Value, mark: &str) ->
 }
 
 /// Returns the name of the output with what `Ref` returns.
-fn reference_output(type_name: &str) -> &'static str {
+fn reference_output(type_name: &ResourceType) -> &'static str {
     if type_name == WAIT_CONDITION { CONDITION } else { REFERENCE }
 }
 
@@ -114,14 +115,14 @@ pub fn policy_without_replacement() -> Value {
 }
 
 /// Whether nothing has to be deleted of a resource that another tool has made, so that a new one can take its place.
-pub fn is_only_a_note(type_name: &str, physical_id: &str, properties: &Value) -> bool {
+pub fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name)
         && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
 }
 
 /// Whether an adopted resource [remains](crate::references::remains) in its stack: CloudFormation cannot import it, and so it
 /// could never go back.
-pub fn has_to_remain(type_name: &str, physical_id: &str, properties: &Value) -> bool {
+pub fn has_to_remain(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
         || services::is_only_way(type_name)
         || facts(type_name).is_created_once
@@ -134,28 +135,28 @@ pub fn has_macro(properties: &Value) -> bool {
 }
 
 /// Returns the name of the stack that instances know for a resource with these properties.
-pub fn known_name<'p>(type_name: &str, properties: &'p Value) -> Option<&'p str> {
+pub fn known_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if cloudformation_only::may_have_attributes(type_name) { properties[STACK_NAME].as_str() } else { None }
 }
 
 /// Returns the name of the stack for a resource of `stack`. `mark` tells it from the stacks of earlier resources.
-pub fn name(stack: &StackName, logical_id: &str, mark: &str) -> String {
+pub fn name(stack: &StackName, address: &ResourceAddress, mark: &str) -> String {
     // Names have at most 128 letters and digits.
     let part = |text: &str| -> String {
         text.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '-').take(45).collect()
     };
-    format!("{STACK_PREFIX}{}-{}-{mark}", part(stack.as_str()), part(parts(logical_id).1))
+    format!("{STACK_PREFIX}{}-{}-{mark}", part(stack.as_str()), part(&address.logical_id()))
 }
 
 /// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
-fn id_in_stack<'a>(logical_id: &'a str, state: &'a ResourceState) -> &'a str {
-    state.own().id_in_stack.as_str().unwrap_or(parts(logical_id).1)
+fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
+    state.own().id_in_stack.get().cloned().unwrap_or_else(|| address.logical_id().into())
 }
 
 /// Lets a resource state that is about to leave a logical id keep that id in its single-resource stack.
-pub fn keep_id_in_stack(logical_id: &str, state: &mut ResourceState) {
+pub fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
     if state.stack().is_some() {
-        let id = id_in_stack(logical_id, state).to_owned();
+        let id = id_in_stack(address, state).to_owned();
         state.change_own(|own| own.id_in_stack.set(Some(id)));
     }
 }
@@ -168,27 +169,27 @@ pub fn keep_id_in_stack(logical_id: &str, state: &mut ResourceState) {
 pub fn template(
     schema: &TypeSchema,
     stack: &StackName,
-    logical_id: &str,
+    address: &ResourceAddress,
     state: &ResourceState,
     properties: &Value,
 ) -> Value {
-    let logical_id = id_in_stack(logical_id, state);
+    let address = id_in_stack(address, state);
     let mut outputs = Map::new();
     // The physical id of an API key contains the key, which no output may show.
     if facts(&schema.type_name).parent_of_credential.is_none() {
-        let reference = json!({ "Value": { "Ref": logical_id } });
+        let reference = json!({ "Value": { "Ref": address } });
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
     }
     for name in data_in_use(state) {
-        outputs.insert(format!("{DATA}{name}"), json!({ "Value": { "Fn::GetAtt": [logical_id, name] } }));
+        outputs.insert(format!("{DATA}{name}"), json!({ "Value": { "Fn::GetAtt": [address, name] } }));
     }
     let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
     let mut resources = Map::new();
     for (name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
-        let mut value = json!({ "Fn::GetAtt": [logical_id, attribute] });
+        let mut value = json!({ "Fn::GetAtt": [address, attribute] });
         if is_secret(&schema.type_name, &attribute) {
-            let secret = format!("{logical_id}{name}");
-            let description = format!("{attribute} of {logical_id} in the stack {stack}");
+            let secret = format!("{address}{name}");
+            let description = format!("{attribute} of {address} in the stack {stack}");
             let properties = json!({ "Description": description, "SecretString": value });
             let resource = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties });
             resources.insert(secret.clone(), resource);
@@ -198,7 +199,7 @@ pub fn template(
     }
     let mut template = json!({
         "Description": format!(
-            "cdkd changes and deletes this stack together with {stack}, to which `{logical_id}` belongs. {}",
+            "cdkd changes and deletes this stack together with {stack}, to which `{address}` belongs. {}",
             made_by(state.token().unwrap_or_default())
         ),
     });
@@ -216,7 +217,7 @@ pub fn template(
             whole[name] = attribute;
         }
     }
-    resources.insert(logical_id.to_owned(), resource);
+    resources.insert(address.to_owned(), resource);
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);
     template
@@ -224,7 +225,7 @@ pub fn template(
 
 /// Returns the attributes of a custom resource that are on record as plain texts. Others may be secrets, and get no output.
 fn data_in_use(state: &ResourceState) -> Vec<String> {
-    if !schema::is_custom(state.resource_type()) {
+    if !schema::is_custom(state.type_name()) {
         return Vec::new();
     }
     let is_told = |(name, value): &(String, Value)| {
@@ -235,28 +236,28 @@ fn data_in_use(state: &ResourceState) -> Vec<String> {
 }
 
 /// Returns the ARN of the nested stack that CloudFormation has made of a resource. Its outputs are attributes of the resource.
-pub fn nested_stack<'a>(type_name: &str, attributes: &'a Value) -> Option<&'a str> {
+pub fn nested_stack<'a>(type_name: &ResourceType, attributes: &'a Value) -> Option<&'a str> {
     if type_name == APPLICATION { attributes[REFERENCE].as_str() } else { None }
 }
 
 /// Returns the template with which CloudFormation imports an existing resource. It can neither add outputs nor do without a policy.
 /// An update then gives the stack the result of [`template`].
-pub fn template_of_import(logical_id: &str, state: &ResourceState) -> Value {
+pub fn template_of_import(address: &ResourceAddress, state: &ResourceState) -> Value {
     let mut resource = imported_resource(state);
     // The stack may stay with this template, and the resource has to go with it.
     resource["DeletionPolicy"] = json!("Delete");
-    json!({ "Resources": { id_in_stack(logical_id, state): resource } })
+    json!({ "Resources": { id_in_stack(address, state): resource } })
 }
 
 /// Returns a resource as a template for an import has it.
 pub fn imported_resource(state: &ResourceState) -> Value {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let properties = without_attributes(type_name, state.properties().clone());
     json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
 }
 
 /// Returns the properties of a resource without the attributes that stand among them.
-pub fn without_attributes(type_name: &str, mut properties: Value) -> Value {
+pub fn without_attributes(type_name: &ResourceType, mut properties: Value) -> Value {
     if cloudformation_only::may_have_attributes(type_name)
         && let Some(properties) = properties.as_object_mut()
     {
@@ -278,7 +279,7 @@ pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Val
 }
 
 /// Returns the properties with which a resource that somebody has deleted is made again under the same identifier.
-pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &str) -> Value {
+pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalId) -> Value {
     let mut properties = without_attributes(&schema.type_name, properties);
     for path in schema.primary_identifier.iter().filter(|path| !schema.read_only.contains(path)) {
         properties[path.top()] = json!(identifier);
@@ -299,16 +300,16 @@ pub fn undoing(patch: &Value, live: &Value) -> Value {
 }
 
 /// Returns what tells CloudFormation which resource it shall import. Returns `None` if its identifier is not known.
-pub fn import_of(logical_id: &str, state: &ResourceState) -> Option<Value> {
+pub fn import_of(address: &ResourceAddress, state: &ResourceState) -> Option<Value> {
     let identifier = identifier_by_name(state)?;
     Some(json!({
-        "ResourceType": state.resource_type(), "LogicalResourceId": id_in_stack(logical_id, state), "ResourceIdentifier": identifier,
+        "ResourceType": state.type_name(), "LogicalResourceId": id_in_stack(address, state), "ResourceIdentifier": identifier,
     }))
 }
 
 /// Returns the properties that identify a resource, with their values.
 pub fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
-    let schema = schema::lookup(state.resource_type()).filter(|schema| schema.provisionable())?;
+    let schema = schema::lookup(state.type_name()).filter(|schema| schema.provisionable())?;
     let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
     let identifier: IndexMap<String, String> = names.zip(identifier.split('|').map(str::to_owned)).collect();
@@ -347,13 +348,13 @@ fn has(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
 }
 
 /// Whether an attribute is a secret that AWS has generated.
-fn is_secret(type_name: &str, attribute: &str) -> bool {
+fn is_secret(type_name: &ResourceType, attribute: &str) -> bool {
     schema::minted_secrets(type_name).contains(&attribute)
 }
 
 /// Returns an attribute of a resource in a single-resource stack that is a secret. The record has a dynamic reference to it.
 pub fn secret_attribute(state: &ResourceState, attribute: &str) -> Option<Secret> {
-    if state.stack().is_none() || !is_secret(state.resource_type(), attribute) {
+    if state.stack().is_none() || !is_secret(state.type_name(), attribute) {
         return None;
     }
     // An adoption by an earlier version of cdkd has not learned the secret.
@@ -404,7 +405,7 @@ mod tests {
             ("AWS::Serverless::Function", false),
             ("AWS::SQS", false),
         ] {
-            assert_eq!(is_made_by_cloudformation(type_name), has, "{type_name}");
+            assert_eq!(is_made_by_cloudformation(&type_name.into()), has, "{type_name}");
         }
     }
 
@@ -412,12 +413,12 @@ mod tests {
     fn the_stack_tells_what_the_resource_is_called_and_has() {
         let schema = lookup("AWS::DocDB::DBCluster").unwrap();
         let stack: StackName = "Shop".parse().unwrap();
-        assert_eq!(name(&stack, "Nested~Db", "0a1b"), "cdkd-resource-Shop-Db-0a1b");
+        assert_eq!(name(&stack, &"Nested~Db".into(), "0a1b"), "cdkd-resource-Shop-Db-0a1b");
         let mut state = ResourceState::new("AWS::DocDB::DBCluster", "");
         state.set_token("0a1b");
         state.set_update_replace_policy(Some(DeletionPolicy::Snapshot));
         let properties = json!({"MasterUsername": "{{resolve:secretsmanager:s}}"});
-        let template = template(&schema, &stack, "Nested~Db", &state, &properties);
+        let template = template(&schema, &stack, &"Nested~Db".into(), &state, &properties);
         assert_eq!(
             template["Resources"]["Db"],
             json!({"Type": "AWS::DocDB::DBCluster", "Properties": properties, "UpdateReplacePolicy": "Snapshot"})
@@ -453,10 +454,10 @@ mod tests {
             "App": { "Type": APPLICATION, "Properties": { "Location": location } },
         } });
         let app = Template::parse(whole.to_string().as_bytes(), "Shop").unwrap().resources["App"].clone();
-        assert!(is_needed(APPLICATION, &app.properties));
+        assert!(is_needed(&APPLICATION.into(), &app.properties));
         let schema = lookup(APPLICATION).unwrap();
         let state = ResourceState::new(APPLICATION, "");
-        let template = template(&schema, &"Shop".parse().unwrap(), "App", &state, &app.properties);
+        let template = template(&schema, &"Shop".parse().unwrap(), &"App".into(), &state, &app.properties);
         assert_eq!(
             (&template["Transform"], &template["Resources"]),
             (&whole["Transform"], &whole["Resources"])
@@ -464,8 +465,8 @@ mod tests {
         assert_eq!(template["Outputs"], json!({ "Reference": { "Value": { "Ref": "App" } } }));
 
         let told = json!({ "Reference": "arn:nested" });
-        assert_eq!(nested_stack(APPLICATION, &told), Some("arn:nested"));
-        assert_eq!(nested_stack("AWS::DocDB::DBCluster", &told), None);
+        assert_eq!(nested_stack(&APPLICATION.into(), &told), Some("arn:nested"));
+        assert_eq!(nested_stack(&"AWS::DocDB::DBCluster".into(), &told), None);
     }
 
     #[test]
@@ -473,10 +474,10 @@ mod tests {
         let stack: StackName = "Shop".parse().unwrap();
         let of = |type_name: &str, logical_id: &str, properties: Value| {
             let schema = lookup(type_name).unwrap();
-            template(&schema, &stack, logical_id, &ResourceState::new(type_name, ""), &properties)
+            template(&schema, &stack, &logical_id.into(), &ResourceState::new(type_name, ""), &properties)
         };
         let properties = json!({"Handle": "https://example.com/signals", "Timeout": 60});
-        assert_eq!(handle(WAIT_CONDITION, &properties), Some("https://example.com/signals"));
+        assert_eq!(handle(&WAIT_CONDITION.into(), &properties), Some("https://example.com/signals"));
         let of_handle = of("AWS::CloudFormation::WaitConditionHandle", "Nested~Signals", json!({}));
         let both = with_condition(of_handle, &of(WAIT_CONDITION, "Wait", properties.clone()), "0a1b");
         assert_eq!(both["Resources"]["Signals"]["Type"], "AWS::CloudFormation::WaitConditionHandle");
@@ -532,7 +533,7 @@ mod tests {
         ] {
             let schema = lookup(type_name).unwrap();
             assert_eq!(deleted_by_hand(&schema, properties.clone()), left);
-            assert_eq!(made_again(&schema, properties, "id"), again);
+            assert_eq!(made_again(&schema, properties, &"id".into()), again);
         }
     }
 
@@ -540,7 +541,8 @@ mod tests {
     fn the_secret_of_an_access_key_is_in_secrets_manager_only() {
         let schema = lookup("AWS::IAM::AccessKey").unwrap();
         let mut state = ResourceState::new("AWS::IAM::AccessKey", "");
-        let template = template(&schema, &"Shop".parse().unwrap(), "Key", &state, &json!({"UserName": "u"}));
+        let template =
+            template(&schema, &"Shop".parse().unwrap(), &"Key".into(), &state, &json!({"UserName": "u"}));
         assert_eq!(
             template["Resources"]["KeySecretAccessKey"]["Properties"]["SecretString"],
             json!({"Fn::GetAtt": ["Key", "SecretAccessKey"]})

@@ -9,7 +9,6 @@ use super::{Intent, mark, single_resource_stack};
 use crate::error::Result;
 use crate::name::StackName;
 use crate::schema;
-use crate::state::tree::parts;
 use crate::value::Node;
 
 /// The code of a call in which CloudFormation has not got the resource.
@@ -35,12 +34,12 @@ pub struct TemporaryStack {
 
 impl TemporaryStack {
     pub fn new(stack: &StackName, intent: &Intent) -> Result<Self> {
-        let (_, logical_id) = parts(&intent.logical_id);
+        let logical_id = intent.address.logical_id();
         let body = Node::from_document(&intent.body)?.stored().unwrap_or_default();
         let template = |properties: &Value| {
             json!({
                 "Description": format!("cdkd updates `{logical_id}` of {stack} through this stack, and then deletes it."),
-                "Resources": { logical_id: {
+                "Resources": { logical_id.as_str(): {
                     "Type": intent.type_name, "Properties": properties,
                     "DeletionPolicy": "Retain", "UpdateReplacePolicy": "Retain",
                 } },
@@ -48,7 +47,7 @@ impl TemporaryStack {
         };
 
         let schema = schema::lookup(&intent.type_name).unwrap_or_default();
-        let values = intent.identifier.as_deref().unwrap_or_default().split('|');
+        let values = intent.target().split('|');
         let mut identifier = Map::new();
         for (name, value) in schema.primary_identifier.iter().zip(values) {
             // An optional part is empty, which no value of the request may be.
@@ -58,7 +57,7 @@ impl TemporaryStack {
         }
 
         Ok(Self {
-            name: single_resource_stack::name(stack, logical_id, mark(&intent.client_token)),
+            name: single_resource_stack::name(stack, &intent.address, mark(&intent.client_token)),
             resource: json!({
                 "ResourceType": intent.type_name, "LogicalResourceId": logical_id, "ResourceIdentifier": identifier,
             }),

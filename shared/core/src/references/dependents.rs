@@ -16,8 +16,9 @@ use super::imports::Reads;
 use super::removed::RemovedResources;
 use super::scan::{self, Consumer, Scan};
 use super::{abridged, origins};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::Provenance;
@@ -31,7 +32,7 @@ pub struct DependentStack {
     pub consumer: Consumer,
     pub how: How,
     /// The logical id of the resource in the stack that removes it.
-    pub resource: String,
+    pub resource: ResourceAddress,
     /// The stacks through which the value has come, the nearest first.
     pub chain: Vec<String>,
 }
@@ -50,13 +51,13 @@ pub enum How {
 /// A value of an export that a consumer holds without knowing all that it names. The producer has to remember it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UntracedValue {
-    pub export: String,
+    pub export: ExportName,
     /// The digest of the value. Without it, all values of the export are meant.
     pub value: Option<String>,
 }
 
 impl UntracedValue {
-    pub fn is(&self, export: &str, value: &Value) -> bool {
+    pub fn is(&self, export: &ExportName, value: &Value) -> bool {
         self.export == export && self.value.as_ref().is_none_or(|known| *known == digest(value))
     }
 }
@@ -107,37 +108,37 @@ struct Stack<'r> {
 
 impl Stack<'_> {
     /// Returns the exports of a region that the stack imports, each with the stack from which it has read it, if that is known.
-    fn imports<'s>(&'s self, region: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s str>)> {
+    fn imports<'s>(&'s self, region: &'s str) -> impl Iterator<Item = (&'s ExportName, Option<&'s str>)> {
         let strong =
             self.reads.imports.iter().filter(|import| import.source_region.eq_ignore_ascii_case(region));
         let weak =
             self.reads.cfn_imports.iter().filter(|import| import.source_region.eq_ignore_ascii_case(region));
-        let strong = strong.map(|import| (import.export_name.as_str(), Some(import.source_stack.as_str())));
-        strong.chain(weak.map(|import| (import.export_name.as_str(), None)))
+        let strong = strong.map(|import| (import.export(), Some(import.source_stack.as_str())));
+        strong.chain(weak.map(|import| (import.export(), None)))
     }
 
     /// Returns the value that an export has now, or had until a run has withdrawn it.
-    fn current(&self, export: &str) -> Option<&Value> {
+    fn current(&self, export: &ExportName) -> Option<&Value> {
         self.record.exports.get(export).or_else(|| self.record.withdrawn.get(export))
     }
 
-    fn earlier(&self, export: &str) -> &[Value] {
+    fn earlier(&self, export: &ExportName) -> &[Value] {
         self.record.earlier.get(export).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
-    fn names(&self) -> impl Iterator<Item = &String> {
+    fn names(&self) -> impl Iterator<Item = &ExportName> {
         self.record.exports.keys().chain(&self.record.withdrawing).chain(&self.record.superseded)
     }
 }
 
 /// The logical id of a removed resource, and the stacks through which a value has it.
-type Named = (String, Vec<String>);
+type Named = (ResourceAddress, Vec<String>);
 
 struct Search<'s> {
     producer: &'s RecordKey,
     removed: &'s RemovedResources,
     /// The stacks of the region that have or had an export, by its name.
-    exporters: BTreeMap<&'s str, Vec<&'s Stack<'s>>>,
+    exporters: BTreeMap<&'s ExportName, Vec<&'s Stack<'s>>>,
     /// The roots of the stacks whose exports may come from the resources. Of current values, only theirs are searched.
     downstream: BTreeSet<RecordKey>,
 }
@@ -179,11 +180,11 @@ impl<'s> Search<'s> {
     }
 
     /// Returns the exports that an import stands for, with their stacks. A name that another tool has hidden may be any.
-    fn sources(&self, export: &str, source: Option<&str>) -> Vec<(&'s str, &'s Stack<'s>)> {
+    fn sources(&self, export: &ExportName, source: Option<&str>) -> Vec<(&'s ExportName, &'s Stack<'s>)> {
         let is_source = |stack: &Stack<'_>| {
             source.is_none_or(|source| source == stack.key.stack.as_str() || scan::is_redacted(source))
         };
-        let with_name = |(name, stacks): (&&'s str, &Vec<&'s Stack<'s>>)| -> Vec<_> {
+        let with_name = |(name, stacks): (&&'s ExportName, &Vec<&'s Stack<'s>>)| -> Vec<_> {
             stacks.iter().map(|stack| (*name, *stack)).collect()
         };
         if scan::is_redacted(export) {
@@ -205,14 +206,15 @@ impl<'s> Search<'s> {
         let any = [Provenance::unknown(None)];
         for (imported, source) in stack.imports(self.producer.region.as_str()) {
             let sources = self.sources(imported, source);
-            let dependent = |export: &str, how, (resource, chain): Named| DependentStack {
+            let dependent = |export: &ExportName, how, (resource, chain): Named| DependentStack {
                 consumer: Consumer { key: stack.key.clone(), export: export.to_owned() },
                 how,
                 resource,
                 chain,
             };
             for held in stack.reads.holds.get(imported).map_or(&any[..], Vec::as_slice) {
-                let is_current = |(name, of): &(&str, &Stack<'_>)| of.current(name).map(digest) == held.value;
+                let is_current =
+                    |(name, of): &(&ExportName, &Stack<'_>)| of.current(name).map(digest) == held.value;
                 let how = if sources.iter().any(is_current) { How::Imports } else { How::ImportedEarlier };
                 found.dependents.extend(self.named(held).map(|named| dependent(imported, how, named)));
                 for &(export, exporter) in &sources {
@@ -232,7 +234,7 @@ impl<'s> Search<'s> {
     }
 
     /// Returns what a consumer holds according to the record of the exporter.
-    fn through(&self, exporter: &Stack<'_>, export: &str, held: &Provenance) -> Option<(How, Named)> {
+    fn through(&self, exporter: &Stack<'_>, export: &ExportName, held: &Provenance) -> Option<(How, Named)> {
         let is_held = |value: &&Value| held.value.as_ref().is_none_or(|known| *known == digest(value));
         let current = exporter.current(export);
         let earlier = exporter.earlier(export);
@@ -245,7 +247,7 @@ impl<'s> Search<'s> {
         if !held.is_partial {
             return None;
         }
-        let is_listed = |names: &[String]| names.iter().any(|name| name == export);
+        let is_listed = |names: &[ExportName]| names.iter().any(|name| name == export);
         // Extracts of earlier versions of cdkd have only the names of withdrawn and earlier values.
         let lacks_values = is_listed(&exporter.record.superseded) && earlier.is_empty()
             || is_listed(&exporter.record.withdrawing) && current.is_none();
@@ -270,7 +272,7 @@ impl<'s> Search<'s> {
     fn exports_of(&self, stack: &Stack<'_>) -> Vec<DependentStack> {
         let can_export = stack.key.region == self.producer.region && stack.record.says_exports;
         let names = can_export.then(|| stack.names()).into_iter().flatten();
-        let dependent = |export: &String| {
+        let dependent = |export: &ExportName| {
             let (resource, chain) = self.named_by(stack, export, stack.current(export)?)?;
             let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
             Some(DependentStack { consumer, how: How::Exports, resource, chain })
@@ -287,7 +289,7 @@ impl<'s> Search<'s> {
     }
 
     /// Returns a removed resource that a value of an export names.
-    fn named_by(&self, exporter: &Stack<'_>, export: &str, value: &Value) -> Option<Named> {
+    fn named_by(&self, exporter: &Stack<'_>, export: &ExportName, value: &Value) -> Option<Named> {
         let provenance = origins::find(&exporter.record.origins, export, value);
         // An earlier value may have passed on an import that the exporter no longer has.
         let may_pass_on = self.is_downstream(exporter) || exporter.earlier(export).contains(value);
@@ -304,7 +306,7 @@ impl<'s> Search<'s> {
 
     /// Does the same as [`Self::named_by`] for the current value, of which the producer's plan may know more
     /// than its record.
-    fn named_now(&self, exporter: &Stack<'_>, export: &str, value: &Value) -> Option<Named> {
+    fn named_now(&self, exporter: &Stack<'_>, export: &ExportName, value: &Value) -> Option<Named> {
         let planned = if self.is_own(exporter) { self.removed.exports.get(export) } else { None };
         planned.map(|id| (id.clone(), Vec::new())).or_else(|| self.named_by(exporter, export, value))
     }
@@ -314,7 +316,8 @@ impl DependentStack {
     /// Returns the stacks from the producer to the dependent stack.
     fn stacks(&self, producer: &RecordKey) -> Vec<String> {
         let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
-        if stacks.first().is_none_or(|first| first.split('~').next() != Some(producer.stack.as_str())) {
+        if stacks.first().is_none_or(|first| StackPath::split_stack_name(first).0 != producer.stack.as_str())
+        {
             stacks.insert(0, producer.stack.to_string());
         }
         stacks.push(self.consumer.key.stack.to_string());

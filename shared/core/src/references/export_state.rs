@@ -14,8 +14,9 @@ use super::dependents::UntracedValue;
 use super::exports::Published;
 use super::extract::RecordReferences;
 use super::{abridged, quoted};
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
-use crate::name::{RecordKey, StackName};
+use crate::name::{ExportName, RecordKey, StackName};
 use crate::state::Record;
 use crate::state::lock::Lock;
 use crate::value::same;
@@ -23,10 +24,10 @@ use crate::value::same;
 /// Moves exports from what is published to `withdrawing`, before a scan for their consumers. Returns their names.
 ///
 /// In a record below version 9, every output can be imported, so every output can be withdrawn.
-pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n str>) -> Vec<String> {
+pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n ExportName>) -> Vec<ExportName> {
     let importable = record.importable();
     let mut outputs = record.outputs();
-    let mut exports = record.export_names();
+    let mut exports = record.exported_names();
     let mut withdrawing = record.withdrawing();
     let mut moved = Vec::new();
     for name in names {
@@ -34,7 +35,7 @@ pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n str
             continue;
         }
         if let Some(value) = outputs.shift_remove(name) {
-            withdrawing.insert(name.to_owned(), value);
+            withdrawing.insert(name.to_string(), value);
             exports.retain(|known| known != name);
             moved.push(name.to_owned());
         }
@@ -53,15 +54,15 @@ pub fn has_exports(record: &Record) -> bool {
 }
 
 /// Withdraws everything that can be imported, for a destroy.
-pub fn withdraw_all(record: &mut Record) -> Vec<String> {
+pub fn withdraw_all(record: &mut Record) -> Vec<ExportName> {
     let names = record.importable();
-    withdraw(record, names.keys().map(String::as_str))
+    withdraw(record, names.keys().map(ExportName::borrowed))
 }
 
 /// Publishes again what was withdrawn. Returns the names.
 ///
 /// If another value has been published under a name in the meantime, that value is newer and stays.
-pub fn take_back(record: &mut Record) -> Vec<String> {
+pub fn take_back(record: &mut Record) -> Vec<ExportName> {
     take_back_except(record, &[])
 }
 
@@ -70,19 +71,19 @@ pub fn take_back(record: &mut Record) -> Vec<String> {
 ///
 /// `earlier` are the exports that the run already found withdrawn. An earlier run may have deleted what their
 /// values name, so they stay withdrawn until a deploy publishes them anew (requirement E26).
-pub fn take_back_except(record: &mut Record, earlier: &[String]) -> Vec<String> {
+pub fn take_back_except(record: &mut Record, earlier: &[ExportName]) -> Vec<ExportName> {
     let (left, back): (Map<String, Value>, Map<String, Value>) =
-        record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(name));
+        record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(ExportName::borrowed(name)));
     if back.is_empty() {
         return Vec::new();
     }
     let mut outputs = record.outputs();
-    let mut exports = record.export_names();
-    let names: Vec<String> = back.keys().cloned().collect();
+    let mut exports = record.exported_names();
+    let names: Vec<ExportName> = back.keys().map(ExportName::borrowed).cloned().collect();
     for (name, value) in back {
         outputs.entry(name.clone()).or_insert(value);
-        if record.says_exports() && !exports.contains(&name) {
-            exports.push(name);
+        if record.says_exports() && !exports.contains(ExportName::borrowed(&name)) {
+            exports.push(name.into());
         }
     }
     record.set_published(outputs);
@@ -94,13 +95,13 @@ pub fn take_back_except(record: &mut Record, earlier: &[String]) -> Vec<String> 
 /// Takes back what a run has withdrawn and claimed, if it was refused before its first call. Exports and
 /// outputs that are the same as in `found` also get the order that they have there, so that the record is as
 /// the run found it (requirement E28).
-pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[String]) {
+pub fn undo(record: &mut Record, found: Option<&Record>, earlier: &[ExportName]) {
     take_back_except(record, earlier);
     unclaim(record);
     let Some(found) = found else { return };
-    let set = |record: &Record| record.export_names().into_iter().collect::<BTreeSet<_>>();
+    let set = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
     if set(record) == set(found) {
-        record.set_export_names(&found.export_names());
+        record.set_export_names(&found.exported_names());
     }
     if record.outputs() == found.outputs() {
         record.set_published(found.outputs());
@@ -113,14 +114,14 @@ pub fn remember_old_values(record: &mut Record, published: &Published, untraced:
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
         let stays = published.outputs.get(&name).is_some_and(|new| same(new, &value));
-        if !stays && untraced.iter().any(|held| held.is(&name, &value)) {
-            remember(&mut superseded, &name, &value);
+        if !stays && untraced.iter().any(|held| held.is(ExportName::borrowed(&name), &value)) {
+            remember(&mut superseded, ExportName::borrowed(&name), &value);
         }
     }
     record.set_superseded(superseded);
 }
 
-fn remember(superseded: &mut Map<String, Value>, name: &str, value: &Value) {
+fn remember(superseded: &mut Map<String, Value>, name: &ExportName, value: &Value) {
     let list = superseded.entry(name.to_owned()).or_insert_with(|| Value::Array(Vec::new()));
     if let Value::Array(list) = list
         && !list.contains(value)
@@ -136,8 +137,8 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
     for (name, values) in record.superseded() {
         for value in values.as_array().into_iter().flatten().filter(|value| current.get(&name) != Some(value))
         {
-            if untraced.iter().any(|held| held.is(&name, value)) {
-                remember(&mut superseded, &name, value);
+            if untraced.iter().any(|held| held.is(ExportName::borrowed(&name), value)) {
+                remember(&mut superseded, ExportName::borrowed(&name), value);
             }
         }
     }
@@ -149,17 +150,21 @@ pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
 /// `hold` are exports that are taken away only in the clean-up. They stay as they are until then, unless an
 /// output now has their key or an earlier run has withdrawn them. Those cannot be imported any more, and only
 /// their values are remembered.
-pub fn publish<'n>(record: &mut Record, published: &Published, hold: impl IntoIterator<Item = &'n str>) {
+pub fn publish<'n>(
+    record: &mut Record,
+    published: &Published,
+    hold: impl IntoIterator<Item = &'n ExportName>,
+) {
     let before = record.importable();
     let withdrawn = record.withdrawing();
-    let recorded = record.export_names();
+    let recorded = record.exported_names();
     let mut outputs = published.outputs.clone();
     let mut exports = published.export_names.clone();
     let mut superseded = record.superseded();
     for name in hold.into_iter().filter(|name| !published.export_names.iter().any(|export| export == name)) {
         match (before.get(name), withdrawn.get(name)) {
             (Some(value), _) if !published.outputs.contains_key(name) => {
-                outputs.insert(name.to_owned(), value.clone());
+                outputs.insert(name.to_string(), value.clone());
                 exports.push(name.to_owned());
             }
             (Some(value), _) | (None, Some(value)) => remember(&mut superseded, name, value),
@@ -167,7 +172,7 @@ pub fn publish<'n>(record: &mut Record, published: &Published, hold: impl IntoIt
         }
     }
     // Another order of the same names is no change (requirement E6).
-    let set = |names: &[String]| names.iter().cloned().collect::<BTreeSet<_>>();
+    let set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
     if set(&recorded) != set(&exports) {
         record.set_export_names(&exports);
     }
@@ -183,8 +188,8 @@ pub fn publish<'n>(record: &mut Record, published: &Published, hold: impl IntoIt
 }
 
 /// Records the names that a run is about to export, before it looks at the records of others.
-pub fn claim<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n str>) {
-    let mut claims = record.claims();
+pub fn claim<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n ExportName>) {
+    let mut claims = record.claimed_names();
     for name in names {
         if !claims.iter().any(|claim| claim == name) {
             claims.push(name.to_owned());
@@ -199,7 +204,7 @@ pub fn unclaim(record: &mut Record) {
 }
 
 /// Exports that stacks of this run give up, so that other stacks of the run may take the names (requirement E29).
-pub type DroppedExports = BTreeSet<(RecordKey, String)>;
+pub type DroppedExports = BTreeSet<(RecordKey, ExportName)>;
 
 /// Checks that no other stack of the region owns one of the names. A stack owns what it exports or claims,
 /// and also what it withdraws, because that run may still be refused.
@@ -208,11 +213,11 @@ pub type DroppedExports = BTreeSet<(RecordKey, String)>;
 /// Returns [`Code::ExportNameTakenError`], which lists every such name with its owner (requirement E4).
 pub fn conflicts<'r>(
     own: &RecordKey,
-    names: &[String],
+    names: &[ExportName],
     dropped: &DroppedExports,
     records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences)>,
 ) -> Result<()> {
-    let mut taken: Vec<(String, &RecordKey, bool)> = Vec::new();
+    let mut taken: Vec<(ExportName, &RecordKey, bool)> = Vec::new();
     for (key, record) in records {
         if key == own || key.region != own.region {
             continue;
@@ -235,7 +240,7 @@ pub fn conflicts<'r>(
             owner.stack
         )
     };
-    let describe = |(name, key, claimed): &(String, &RecordKey, bool)| {
+    let describe = |(name, key, claimed): &(ExportName, &RecordKey, bool)| {
         format!("`{name}` is {} by {key}", if *claimed { "claimed" } else { "exported" })
     };
     let list = abridged(&taken.iter().map(describe).collect::<Vec<_>>(), 20, "; ");
@@ -265,7 +270,12 @@ pub enum Producer<'r> {
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] unless the export is still there with the same stored value
 /// (requirements E22, E25).
-pub fn recheck_export(key: &RecordKey, name: &str, value: &Value, producer: Producer<'_>) -> Result<()> {
+pub fn recheck_export(
+    key: &RecordKey,
+    name: &ExportName,
+    value: &Value,
+    producer: Producer<'_>,
+) -> Result<()> {
     let why = match producer {
         Producer::NotModified => return Ok(()),
         Producer::Gone => "cdkd no longer manages the stack",
@@ -294,7 +304,7 @@ pub fn lock_of(key: &RecordKey) -> RecordKey {
 ///
 /// # Errors
 /// Returns [`Code::ProducerBeingDestroyedError`] while another tool destroys the producer.
-pub fn check_producer_lock(key: &RecordKey, names: &[&str], lock: Option<&Lock>) -> Result<()> {
+pub fn check_producer_lock(key: &RecordKey, names: &[&ExportName], lock: Option<&Lock>) -> Result<()> {
     let Some(lock) = lock else { return Ok(()) };
     if lock.execution().is_some() || lock.operation() != Some("destroy") {
         return Ok(());
@@ -302,7 +312,7 @@ pub fn check_producer_lock(key: &RecordKey, names: &[&str], lock: Option<&Lock>)
     Err(being_destroyed(key, names, &format!("`{}` is destroying the stack", lock.owner())))
 }
 
-fn being_destroyed(key: &RecordKey, names: &[&str], why: &str) -> Error {
+fn being_destroyed(key: &RecordKey, names: &[&ExportName], why: &str) -> Error {
     Error::new(
         Code::ProducerBeingDestroyedError,
         format!("{} of {key} cannot be imported: {why}", quoted(names.iter().copied())),
@@ -315,7 +325,7 @@ fn being_destroyed(key: &RecordKey, names: &[&str], why: &str) -> Error {
 
 /// Whether `stack` is `root` or nested in it, at any depth.
 pub(super) fn is_within(stack: &str, root: &StackName) -> bool {
-    stack.strip_prefix(root.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('~'))
+    StackPath::from(stack).is_within(&root.as_str().into())
 }
 
 #[cfg(test)]
@@ -330,7 +340,7 @@ mod tests {
 
     fn published(outputs: Value, exports: &[&str]) -> Published {
         let Value::Object(outputs) = outputs else { panic!("an object") };
-        let export_names = exports.iter().map(|name| (*name).to_owned()).collect();
+        let export_names = exports.iter().map(|name| (*name).into()).collect();
         Published { outputs, export_names, ..Published::default() }
     }
 
@@ -338,12 +348,12 @@ mod tests {
     fn what_is_withdrawn_is_kept_aside_and_taken_back() {
         let before = producer("P", &["X", "Y"]);
         let mut record = before.clone();
-        assert_eq!(withdraw(&mut record, ["X", "Nope"]), ["X"]);
+        assert_eq!(withdraw(&mut record, &["X", "Nope"].map(ExportName::from)), ["X"]);
         assert_eq!(record.outputs(), *json!({"Y": "value-of-Y"}).as_object().unwrap());
         assert_eq!(record.export_names(), ["Y"]);
         assert_eq!(record.withdrawing(), *json!({"X": "value-of-X"}).as_object().unwrap());
         // A run that takes over from a dead one withdraws again, and nothing is lost.
-        assert!(withdraw(&mut record, ["X"]).is_empty());
+        assert!(withdraw(&mut record, [&"X".into()]).is_empty());
         assert_eq!(withdraw_all(&mut record), ["Y"]);
         assert_eq!(record.withdrawing().len(), 2);
         assert_eq!(take_back(&mut record), ["X", "Y"]);
@@ -364,16 +374,16 @@ mod tests {
     #[test]
     fn e26_what_an_earlier_run_withdrew_is_not_taken_back_by_one_that_is_refused() {
         let mut found = producer("P", &["X", "Y", "Z"]);
-        withdraw(&mut found, ["Z"]);
+        withdraw(&mut found, [&"Z".into()]);
         let mut record = found.clone();
-        claim(&mut record, ["New"]);
+        claim(&mut record, [&"New".into()]);
         withdraw_all(&mut record);
-        undo(&mut record, Some(&found), &["Z".to_owned()]);
+        undo(&mut record, Some(&found), &["Z".into()]);
         assert_eq!(record, found);
         // The exports are back in their old order, so the record is as it was.
         let before = producer("P", &["X", "Y"]);
         let mut record = before.clone();
-        withdraw(&mut record, ["X"]);
+        withdraw(&mut record, [&"X".into()]);
         undo(&mut record, Some(&before), &[]);
         assert_eq!(record, before);
         assert_eq!(record.export_names(), ["X", "Y"]);
@@ -391,7 +401,7 @@ mod tests {
     #[test]
     fn e26_a_later_deploy_restores_what_a_failed_destroy_withdrew() {
         let mut record = producer("P", &["X", "Gone"]);
-        claim(&mut record, ["Z", "Z"]);
+        claim(&mut record, &["Z", "Z"].map(ExportName::from));
         assert_eq!(record.claims(), ["Z"]);
         withdraw_all(&mut record);
         assert_eq!(record.export("X"), None);
@@ -405,7 +415,7 @@ mod tests {
     fn old_and_new_exports_are_both_there_until_the_clean_up() {
         let mut record = producer("P", &["Old", "Taken", "Kept"]);
         let now = published(json!({"New": 1, "Kept": "new", "Taken": "plain"}), &["New", "Kept"]);
-        publish(&mut record, &now, ["Old", "Taken", "Kept", "Nope"]);
+        publish(&mut record, &now, &["Old", "Taken", "Kept", "Nope"].map(ExportName::from));
         assert_eq!(
             record.importable(),
             *json!({"New": 1, "Kept": "new", "Old": "value-of-Old"}).as_object().unwrap()
@@ -414,13 +424,13 @@ mod tests {
         assert_eq!(record.superseded(), *json!({"Taken": ["value-of-Taken"]}).as_object().unwrap());
         // A second try changes nothing, and neither does the commit if the clean-up is postponed.
         let same = record.clone();
-        publish(&mut record, &now, ["Old", "Taken", "Kept", "Nope"]);
+        publish(&mut record, &now, &["Old", "Taken", "Kept", "Nope"].map(ExportName::from));
         assert!(record.says_the_same(&same));
         // The clean-up withdraws the exports before its scan, and takes them back if the scan refuses.
-        assert_eq!(withdraw(&mut record, ["Old", "Taken"]), ["Old"]);
+        assert_eq!(withdraw(&mut record, &["Old", "Taken"].map(ExportName::from)), ["Old"]);
         assert_eq!(take_back(&mut record), ["Old"]);
         assert!(record.says_the_same(&same));
-        withdraw(&mut record, ["Old"]);
+        withdraw(&mut record, [&"Old".into()]);
         publish(&mut record, &now, []);
         forget_superseded(&mut record, &[]);
         assert_eq!(record.export_names(), ["New", "Kept"]);
@@ -432,7 +442,7 @@ mod tests {
         let untraced = [UntracedValue { export: "X".into(), value: None }];
         let mut record = producer("P", &["X", "Y"]);
         let now = published(json!({"X": "new", "Y": "new"}), &["X", "Y"]);
-        withdraw(&mut record, ["X", "Y"]);
+        withdraw(&mut record, &["X", "Y"].map(ExportName::from));
         remember_old_values(&mut record, &now, &untraced);
         publish(&mut record, &now, []);
         // A second try does not take the new value for an old one.
@@ -441,7 +451,7 @@ mod tests {
         assert_eq!(record.export("X"), Some(json!("new")));
         assert_eq!(record.superseded(), *json!({"X": ["value-of-X"]}).as_object().unwrap());
         // If the next run replaces the value again, both values are remembered, even if that run is refused.
-        withdraw(&mut record, ["X"]);
+        withdraw(&mut record, [&"X".into()]);
         assert_eq!(record.export("X"), None);
         remember_old_values(&mut record, &Published::default(), &untraced);
         assert_eq!(record.superseded()["X"], json!(["value-of-X", "new"]));
@@ -450,8 +460,8 @@ mod tests {
     #[test]
     fn e26_what_is_held_is_not_served_again_if_an_earlier_run_withdrew_it() {
         let mut record = producer("P", &["X"]);
-        withdraw(&mut record, ["X"]);
-        publish(&mut record, &published(json!({}), &[]), ["X"]);
+        withdraw(&mut record, [&"X".into()]);
+        publish(&mut record, &published(json!({}), &[]), [&"X".into()]);
         assert_eq!(record.export("X"), None);
         assert_eq!(record.superseded(), *json!({"X": ["value-of-X"]}).as_object().unwrap());
     }
@@ -466,10 +476,10 @@ mod tests {
 
     #[test]
     fn e4_a_name_has_one_owner_in_a_region() {
-        let names = ["X".to_owned(), "Free".to_owned()];
+        let names = ["X".into(), "Free".into()];
         let claimed = {
             let mut record = producer("P1", &[]);
-            claim(&mut record, ["X"]);
+            claim(&mut record, [&"X".into()]);
             record
         };
         let withdrawn = {
@@ -478,7 +488,7 @@ mod tests {
             record
         };
         let far = RecordKey::parse("P1", "eu-west-1").unwrap();
-        let gives_up: DroppedExports = [(key("P1"), "X".to_owned())].into();
+        let gives_up: DroppedExports = [(key("P1"), "X".into())].into();
         let none = DroppedExports::new();
         let table = vec![
             (key("P1"), producer("P1", &["X"]), &none, Some("`X` is exported by P1 (us-east-1)")),
@@ -511,7 +521,7 @@ mod tests {
         let value = json!("value-of-X");
         let there = producer("P", &["X", "Y"]);
         let mut withdrawing = there.clone();
-        withdraw(&mut withdrawing, ["X"]);
+        withdraw(&mut withdrawing, [&"X".into()]);
         let changed = record("P", json!({"outputs": {"X": "other"}, "exportNames": ["X"]}));
         let plain = record("P", json!({"outputs": {"X": "value-of-X"}}));
         let old = record_of(8, "P", json!({"outputs": {"X": "value-of-X"}}));
@@ -525,7 +535,7 @@ mod tests {
             (Producer::Now(&plain), Some("does not export it any more")),
         ];
         for (producer, expected) in table {
-            match (recheck_export(&key("P"), "X", &value, producer), expected) {
+            match (recheck_export(&key("P"), &"X".into(), &value, producer), expected) {
                 (result, None) => assert_eq!(result, Ok(())),
                 (Ok(()), Some(part)) => panic!("{part}"),
                 (Err(error), Some(part)) => {
@@ -545,12 +555,14 @@ mod tests {
             );
             Lock::parse(body.as_bytes(), &key("P")).unwrap()
         };
-        assert!(check_producer_lock(&key("P"), &["X"], None).is_ok());
-        assert!(check_producer_lock(&key("P"), &["X"], Some(&lock("deploy", ""))).is_ok());
+        assert!(check_producer_lock(&key("P"), &[&"X".into()], None).is_ok());
+        assert!(check_producer_lock(&key("P"), &[&"X".into()], Some(&lock("deploy", ""))).is_ok());
         assert!(
-            check_producer_lock(&key("P"), &["X"], Some(&lock("destroy", r#","execution":"arn""#))).is_ok()
+            check_producer_lock(&key("P"), &[&"X".into()], Some(&lock("destroy", r#","execution":"arn""#)))
+                .is_ok()
         );
-        let error = check_producer_lock(&key("P"), &["X", "Y"], Some(&lock("destroy", ""))).unwrap_err();
+        let error = check_producer_lock(&key("P"), &[&"X".into(), &"Y".into()], Some(&lock("destroy", "")))
+            .unwrap_err();
         assert_eq!(error.code(), Code::ProducerBeingDestroyedError);
         assert!(
             error.message().contains("`X`, `Y` of P (us-east-1)") && error.message().contains("ann@host:12")
@@ -632,11 +644,11 @@ mod tests {
             let c = key("C");
             self.consumer_at = match (self.consumer_at, self.read.clone()) {
                 (0, _) => {
-                    let mut resolver = resolve::Resolver::new(&c, ["X"], None, DroppedExports::new());
+                    let mut resolver = resolve::Resolver::new(&c, [&"X".into()], None, DroppedExports::new());
                     let extract = self.producer.as_ref().map(RecordReferences::of);
                     resolver.scan(extract.iter().map(|record| (&p, Ok(record)))).unwrap();
                     self.read = resolver
-                        .found("X")
+                        .found(&"X".into())
                         .and_then(|found| Some((found.value.clone(), self.producer.clone()?)));
                     if self.read.is_some() { 1 } else { END }
                 }
@@ -656,7 +668,7 @@ mod tests {
                         Some(now) => Producer::Now(now),
                         None => Producer::Gone,
                     };
-                    if recheck_export(&p, "X", &value, producer).is_ok() { 3 } else { END }
+                    if recheck_export(&p, &"X".into(), &value, producer).is_ok() { 3 } else { END }
                 }
                 (3, Some((value, _))) => {
                     self.uses = value.as_str().map(str::to_owned);
@@ -735,7 +747,7 @@ mod tests {
             let o = key("O");
             self.run_at = match self.run_at {
                 0 => {
-                    publish(&mut self.producer, &published(json!({}), &[]), ["X"]);
+                    publish(&mut self.producer, &published(json!({}), &[]), [&"X".into()]);
                     1
                 }
                 1 => {
@@ -751,14 +763,14 @@ mod tests {
                     2
                 }
                 2 => {
-                    withdraw(&mut self.producer, ["X"]);
+                    withdraw(&mut self.producer, [&"X".into()]);
                     3
                 }
                 3 => {
                     let all = [(&i, &self.within), (&o, &self.outside), (&p, &self.producer)];
                     let all = all.map(|(key, record)| (key, RecordReferences::of(record)));
                     let records = all.iter().map(|(key, record)| (*key, Ok(record)));
-                    let found = scan::consumers(&p, Some(&["X".to_owned()]), records).unwrap();
+                    let found = scan::consumers(&p, Some(&["X".into()]), records).unwrap();
                     if scan::refuse(&p, &found, scan::Intent::Withdraw(&[])).is_err() {
                         take_back(&mut self.producer);
                         END
@@ -799,7 +811,11 @@ mod tests {
                     } else {
                         Producer::Now(&self.producer)
                     };
-                    if recheck_export(&p, "X", &json!("value-of-X"), producer).is_ok() { 3 } else { END }
+                    if recheck_export(&p, &"X".into(), &json!("value-of-X"), producer).is_ok() {
+                        3
+                    } else {
+                        END
+                    }
                 }
                 (3, _) => {
                     self.uses[1] = true;

@@ -13,7 +13,9 @@ use serde_json::{Map, Value};
 
 use super::origins;
 use super::removed::RemovedResources;
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
+use crate::name::{ExportName, LogicalId};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record, tree};
 use crate::template::{ChangeLikelihood, OutputValue};
@@ -48,7 +50,7 @@ pub struct Published {
     /// The values in stored form, by the names of the outputs and by their export names.
     pub outputs: Map<String, Value>,
     /// The keys that are exports.
-    pub export_names: Vec<String>,
+    pub export_names: Vec<ExportName>,
     /// Notes about the secrets in the values, by key, if the values alone do not show them
     /// ([`crate::secrets::placeholders::SecretNotes`]).
     pub texts: Map<String, Value>,
@@ -68,7 +70,9 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
         let entry = |export| OutputEntry { output: name.clone(), export, value: output.value.clone() };
-        listing.entries.insert(name.clone(), entry(output.export_name.as_ref() == Some(name)));
+        listing
+            .entries
+            .insert(name.clone(), entry(output.export_name.as_ref() == Some(ExportName::borrowed(name))));
         if let Some(masked) = &output.masked_export_name {
             listing.warnings.push(format!(
                 "output `{name}` is not exported as `{masked}`: that name holds a secret, which would stay in \
@@ -81,7 +85,7 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
                 "output `{name}` is not exported as `{export}`: output `{export}` has that name; rename one of them"
             ));
         } else {
-            listing.entries.insert(export.clone(), entry(true));
+            listing.entries.insert(export.to_string(), entry(true));
         }
     }
     listing
@@ -100,7 +104,7 @@ pub fn publish(outputs: &IndexMap<String, OutputValue>) -> Result<Published> {
             Error::new(Code::InternalError, message)
         })?;
         if entry.export {
-            published.export_names.push(key.clone());
+            published.export_names.push(key.clone().into());
         }
         if let Some(note) = placeholders::note(&entry.value) {
             published.texts.insert(key.clone(), note);
@@ -126,8 +130,8 @@ impl OutputEntries {
     }
 
     /// Returns the names that are exported.
-    pub fn export_names(&self) -> impl Iterator<Item = &str> {
-        self.entries.iter().filter(|(_, entry)| entry.export).map(|(key, _)| key.as_str())
+    pub fn export_names(&self) -> impl Iterator<Item = &ExportName> {
+        self.entries.iter().filter(|(_, entry)| entry.export).map(|(key, _)| ExportName::borrowed(key))
     }
 
     /// Whether the outputs or exports on record differ from these, so that they have to be published. In a
@@ -139,15 +143,15 @@ impl OutputEntries {
                 let stored = entry.value.stored().ok();
                 outputs.get(key).is_some_and(|known| stored.is_some_and(|stored| same(&stored, known)))
             });
-        let exported: BTreeSet<String> = record.export_names().into_iter().collect();
-        let names = self.export_names().map(str::to_owned).collect();
+        let exported: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
+        let names = self.export_names().cloned().collect();
         !has_same_values || (record.says_exports() && exported != names)
     }
 
     /// Returns the logical ids to which the value of each key refers. `outputs` has the ids for each output
     /// ([`crate::template::Template::output_references`]).
-    pub fn references(&self, outputs: &IndexMap<&str, BTreeSet<&str>>) -> References {
-        let owned = |ids: &BTreeSet<&str>| ids.iter().map(|id| (*id).to_owned()).collect();
+    pub fn references(&self, outputs: &IndexMap<&str, BTreeSet<&LogicalId>>) -> References {
+        let owned = |ids: &BTreeSet<&LogicalId>| ids.iter().map(|id| ResourceAddress::from(*id)).collect();
         let entries = self.entries.iter();
         let entries = entries.filter_map(|(key, entry)| Some((key, outputs.get(entry.output.as_str())?)));
         References(entries.map(|(key, ids)| (key.clone(), owned(ids))).collect())
@@ -156,7 +160,7 @@ impl OutputEntries {
 
 /// The logical ids to which the value under each key of `outputs` refers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct References(IndexMap<String, BTreeSet<String>>);
+pub struct References(IndexMap<String, BTreeSet<ResourceAddress>>);
 
 impl References {
     /// Adds the references of another template. The values on record came from the deployed template, which
@@ -172,13 +176,13 @@ impl References {
     /// Converts the logical ids of a nested stack to those that its resources have in the whole tree (see
     /// [`crate::state::tree`]).
     #[must_use]
-    pub fn within(self, path: &str) -> Self {
+    pub fn within(self, path: &StackPath) -> Self {
         let inside =
-            |ids: BTreeSet<String>| ids.iter().map(|logical_id| tree::id(path, logical_id)).collect();
+            |ids: BTreeSet<ResourceAddress>| ids.iter().map(|logical_id| path.join(logical_id)).collect();
         Self(self.0.into_iter().map(|(key, ids)| (key, inside(ids))).collect())
     }
 
-    pub(crate) fn of(&self, key: &str) -> impl Iterator<Item = &String> {
+    pub(crate) fn of(&self, key: &str) -> impl Iterator<Item = &ResourceAddress> {
         self.0.get(key).into_iter().flatten()
     }
 }
@@ -187,9 +191,9 @@ impl References {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
     /// The names that were not exported before.
-    pub added: Vec<String>,
+    pub added: Vec<ExportName>,
     /// The names that stay exported, with another value or with one that is not known yet.
-    pub changed: Vec<String>,
+    pub changed: Vec<ExportName>,
     /// The exports that go, or name a resource that goes. Nobody can begin to import them during the run.
     pub withdrawn: Vec<Withdrawal>,
     /// Outputs that stay but are not exported, although others could import them because the record is below
@@ -199,13 +203,13 @@ pub struct Difference {
     /// The names whose values change, if `onExportChange` forbids to change what stacks outside of the run import.
     pub forbidden_changes: Vec<Withdrawal>,
     /// The exported names that the stack does not own yet. It claims them before it provisions (requirement E4).
-    pub claims: Vec<String>,
+    pub claims: Vec<ExportName>,
 }
 
 /// An export that a deploy takes away.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawal {
-    pub name: String,
+    pub name: ExportName,
     pub why: Why,
 }
 
@@ -225,7 +229,7 @@ pub enum Why {
     /// Another stack of the same tree exports it now, or another of the run has it already. So consumers in the run keep the name.
     Moves,
     /// Its value names the resource with this logical id, which is replaced or deleted (requirement E24).
-    Names(String),
+    Names(ResourceAddress),
     /// Its value changes, and the run has the option `onExportChange: refuse`.
     Changes,
 }
@@ -259,7 +263,7 @@ impl Difference {
     }
 
     /// Returns the names of the withdrawn exports.
-    pub fn withdrawn_names(&self) -> Vec<String> {
+    pub fn withdrawn_names(&self) -> Vec<ExportName> {
         self.withdrawn.iter().map(|withdrawal| withdrawal.name.clone()).collect()
     }
 
@@ -281,13 +285,13 @@ pub fn difference(
     let exported = before.importable();
     let origins = before.origins();
     // This lacks what a dead run was withdrawing. The name is claimed anew if the template still has it.
-    let mut owned: BTreeSet<String> =
-        if before.says_exports() { before.export_names().into_iter().collect() } else { BTreeSet::new() };
+    let mut owned: BTreeSet<ExportName> =
+        if before.says_exports() { before.exported_names().into_iter().collect() } else { BTreeSet::new() };
     // Another stack may have taken the name of a held export, so that name is claimed anew too.
     for held in before.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
-        owned.remove(&held);
+        owned.remove(held.as_str());
     }
-    let names: IndexSet<&str> = now.export_names().collect();
+    let names: IndexSet<&ExportName> = now.export_names().collect();
     let mut difference = Difference::default();
     for name in &names {
         if !owned.contains(*name) {
@@ -298,8 +302,9 @@ pub fn difference(
         }
     }
     for (name, value) in &exported {
+        let name = ExportName::borrowed(name);
         let resource = doomed.named(value, origins::find(origins, name, value), references.of(name));
-        let why = if !names.contains(name.as_str()) {
+        let why = if !names.contains(&name) {
             let stays = !before.says_exports() && now.entries.contains_key(name) && resource.is_none();
             if stays {
                 difference.demoted.push(Withdrawal { name: name.clone(), why: Why::NotExported });
@@ -397,12 +402,12 @@ mod tests {
         let off = json!({"Value": "b", "Condition": "Never"});
         let published = publish(&outputs(&json!({"A": a, "B": off}))).unwrap();
         assert_eq!(published.outputs["B"], "{{resolve:secretsmanager:s1}}");
-        assert_eq!((published.export_names, published.warnings), (vec!["B".to_owned()], vec![]));
+        assert_eq!((published.export_names, published.warnings), (vec!["B".into()], vec![]));
 
         let own = json!({"A": {"Value": "a", "Export": {"Name": "A"}}});
         let published = publish(&outputs(&own)).unwrap();
         assert_eq!(published.outputs, json!({"A": "a"}).as_object().cloned().unwrap());
-        assert_eq!((published.export_names, published.warnings), (vec!["A".to_owned()], vec![]));
+        assert_eq!((published.export_names, published.warnings), (vec!["A".into()], vec![]));
 
         // If an output is exported under its own name, no other output can take that name.
         let both = json!({"A": {"Value": "a", "Export": {"Name": "B"}}, "B": {"Value": "b", "Export": {"Name": "B"}}});
@@ -536,7 +541,7 @@ mod tests {
 
     #[test]
     fn t20_a_run_may_forbid_that_the_value_of_an_export_changes() {
-        let changed = || Difference { changed: vec!["X".to_owned()], ..Difference::default() };
+        let changed = || Difference { changed: vec!["X".into()], ..Difference::default() };
         assert_eq!(changed().lost(), []);
         let mut forbidden = changed();
         forbidden.refuse_changes();
@@ -571,19 +576,22 @@ mod tests {
         // If such an output is removed, it is withdrawn like an export.
         let old = record_of(8, "P", json!({"outputs": {"Gone": "g"}}));
         let found = difference(&old, &now, &References::default(), &RemovedResources::default());
-        assert_eq!((found.withdrawn_names(), found.demoted), (vec!["Gone".to_owned()], vec![]));
+        assert_eq!((found.withdrawn_names(), found.demoted), (vec!["Gone".into()], vec![]));
 
         // An export that a dead run has withdrawn is claimed and published again.
         let half = record("P", json!({"withdrawing": {"same": "value-of-same"}}));
         let found = difference(&half, &now, &References::default(), &RemovedResources::default());
-        assert!(found.added.contains(&"same".to_owned()) && found.claims.contains(&"same".to_owned()));
+        assert!(
+            found.added.contains(&"same".to_owned().as_str().into())
+                && found.claims.contains(&"same".to_owned().as_str().into())
+        );
     }
 
     fn step(operation: Operation, logical_id: &str, entry: &ResourceState) -> Step {
         Step {
             id: logical_id.into(),
             stack: "P".into(),
-            logical_id: logical_id.into(),
+            address: logical_id.into(),
             phase: Phase::Apply,
             operation,
             type_name: entry.resource_type().into(),
@@ -617,8 +625,8 @@ mod tests {
         let topic = ResourceState::new("AWS::SNS::Topic", "arn:aws:sns:r:a:jobs");
         let exported = |value: &str, entry: &ResourceState| {
             let mut before = record("P", json!({"outputs": {"X": value}, "exportNames": ["X"]}));
-            before.put_resource("Queue", entry.clone());
-            before.put_resource("Topic", topic.clone());
+            before.put_resource(&"Queue".into(), entry.clone());
+            before.put_resource(&"Topic".into(), topic.clone());
             before
         };
         let template = json!({"O": {"Value": {"Fn::Sub": "${Queue}!"}, "Export": {"Name": "X"}}});
@@ -651,7 +659,7 @@ mod tests {
             let doomed = RemovedResources::of([&step], &before);
             let found = difference(&before, &listing(&outputs), &references, &doomed);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
-            let expected: Vec<_> = expected.map(|id| Why::Names(id.to_owned())).into_iter().collect();
+            let expected: Vec<_> = expected.map(|id| Why::Names(id.into())).into_iter().collect();
             assert_eq!(why, expected, "{what}");
         }
     }
@@ -664,7 +672,7 @@ mod tests {
             "P",
             json!({"outputs": {"New": "https://sqs/new", "Old": "https://sqs/old"}, "exportNames": ["New", "Old"]}),
         );
-        before.put_resource("Queue", new);
+        before.put_resource(&"Queue".into(), new);
         before.add_pending_delete(&PendingDelete { logical_id: "Queue".into(), state: old.clone() });
         let template = json!({
             "A": {"Value": {"Ref": "Queue"}, "Export": {"Name": "New"}},
@@ -709,7 +717,7 @@ mod tests {
         let (outputs, next) =
             evaluated(&before, &json!({"O": {"Value": "v", "Export": {"Name": "X"}}})).unwrap();
         let mut topic = before.clone();
-        topic.put_resource("Topic", ResourceState::new("AWS::SNS::Topic", "arn:t"));
+        topic.put_resource(&"Topic".into(), ResourceState::new("AWS::SNS::Topic", "arn:t"));
         let doomed = RemovedResources::all(&topic);
         let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &doomed);
         assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::Names("Topic".into()) }]);

@@ -7,13 +7,14 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::imports::Reads;
 use crate::error::Result;
-use crate::name::{RecordKey, Region, StackName};
+use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::state::{Deploy, Provenances, ReadValues, Record, RetiredExports};
 use crate::timestamp::Timestamp;
 
@@ -28,7 +29,7 @@ pub fn place(prefix: &str, region: &Region) -> String {
 
 /// What a record says about references. Empty fields are not stored.
 #[serde_with::apply(
-    Map => #[serde(default, skip_serializing_if = "Map::is_empty")],
+    ExportValues => #[serde(default, skip_serializing_if = "IndexMap::is_empty")],
     Vec => #[serde(default, skip_serializing_if = "Vec::is_empty")],
 )]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,29 +45,29 @@ pub struct RecordReferences {
     #[serde(with = "reads")]
     pub reads: Result<Reads>,
     /// The exports that other stacks can import now, with their values in stored form.
-    pub exports: Map<String, Value>,
+    pub exports: ExportValues,
     /// Those of the exports that only stay for their consumers. Another stack that exports such a name comes first.
-    pub held: Vec<String>,
+    pub held: Vec<ExportName>,
     /// The record's notes about the secrets in these values, by the name of the export.
-    pub texts: Map<String, Value>,
+    pub texts: ExportValues,
     /// The exports that a run has begun to take away, in the order of the record.
-    pub withdrawing: Vec<String>,
+    pub withdrawing: Vec<ExportName>,
     /// The names that a run is about to export.
-    pub claims: Vec<String>,
+    pub claims: Vec<ExportName>,
     /// The exports of which consumers may still have an earlier value.
-    pub superseded: Vec<String>,
+    pub superseded: Vec<ExportName>,
     /// The values of `withdrawing`.
-    pub withdrawn: Map<String, Value>,
+    pub withdrawn: ExportValues,
     /// The lists of the values of `superseded`.
-    pub earlier: Map<String, Value>,
+    pub earlier: ExportValues,
     /// Where the values come from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub origins: Provenances,
     /// The other names that the stack owns: exports without an output.
-    pub others: Vec<String>,
+    pub others: Vec<ExportName>,
     /// The [`digest`] of the value that the stack was deployed with, by imported export, as far as it is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub built_on: BTreeMap<String, String>,
+    pub built_on: BTreeMap<ExportName, String>,
     /// Those of the exports that are retired.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: RetiredExports,
@@ -84,6 +85,14 @@ pub struct RecordReferences {
     pub expires_at: Option<Timestamp>,
 }
 
+/// A value for each of some exports, in the order of the record.
+pub type ExportValues = IndexMap<ExportName, Value>;
+
+/// Reads the keys of a JSON object as the names of exports.
+pub fn by_export(object: Map<String, Value>) -> ExportValues {
+    object.into_iter().map(|(name, value)| (name.into(), value)).collect()
+}
+
 /// Returns 16 hexadecimal digits of the SHA-256 of a value in stored form, to tell values apart.
 pub fn digest(value: &Value) -> String {
     hex::encode(&Sha256::digest(value.to_string())[..8])
@@ -91,23 +100,25 @@ pub fn digest(value: &Value) -> String {
 
 impl RecordReferences {
     pub fn of(record: &Record) -> Self {
-        let exports = record.importable();
-        let withdrawing: Vec<String> = record.withdrawing().keys().cloned().collect();
-        let claims = record.claims();
-        let mut texts = record.output_texts();
+        let exports = by_export(record.importable());
+        let withdrawn = by_export(record.withdrawing());
+        let earlier = by_export(record.superseded());
+        let withdrawing: Vec<ExportName> = withdrawn.keys().cloned().collect();
+        let claims = record.claimed_names();
+        let mut texts = by_export(record.output_texts());
         texts.retain(|name, _| exports.contains_key(name));
-        let known = |name: &String| {
+        let known = |name: &ExportName| {
             record.says_exports() && exports.contains_key(name)
                 || withdrawing.contains(name)
                 || claims.contains(name)
         };
         let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
-        let as_text = |(name, digest): (String, Value)| Some((name, digest.as_str()?.to_owned()));
-        let others = record.owned_names().into_iter().filter(|name| !known(name)).collect();
+        let as_text = |(name, digest): (String, Value)| Some((name.into(), digest.as_str()?.to_owned()));
+        let others = record.reserved_names().into_iter().filter(|name| !known(name)).collect();
         let mut former_outputs = ReadValues::new();
         let states = record
-            .resources()
-            .chain(record.pending_states())
+            .resource_states()
+            .chain(record.pending_resources())
             .filter(|(_, state)| state.destination().is_none());
         for (id, digests) in states.flat_map(|(_, state)| state.former_outputs()) {
             former_outputs.entry(id).or_default().extend(digests);
@@ -117,15 +128,23 @@ impl RecordReferences {
             says_imports: record.says_imports(),
             says_exports: record.says_exports(),
             reads: Reads::of(record),
-            retired: record.retired().into_iter().filter(|(name, _)| exports.contains_key(name)).collect(),
-            held: held_exports.into_iter().filter(|name| exports.contains_key(name)).collect(),
+            retired: record
+                .retired_exports()
+                .into_iter()
+                .filter(|(name, _)| exports.contains_key(name))
+                .collect(),
+            held: held_exports
+                .into_iter()
+                .map(ExportName::from)
+                .filter(|name| exports.contains_key(name))
+                .collect(),
             exports,
             texts,
             withdrawing,
             claims,
-            superseded: record.superseded().keys().cloned().collect(),
-            withdrawn: record.withdrawing(),
-            earlier: record.superseded(),
+            superseded: earlier.keys().cloned().collect(),
+            withdrawn,
+            earlier,
             origins: record.origins().clone(),
             others,
             has_proxy: record.proxy().has_any(),
@@ -136,12 +155,12 @@ impl RecordReferences {
     }
 
     /// Whether the stack exports a name only for the consumers that it has.
-    pub fn only_holds(&self, name: &str) -> bool {
+    pub fn only_holds(&self, name: &ExportName) -> bool {
         self.held.iter().any(|held| held == name)
     }
 
-    /// Whether the stack owns a name, as in [`Record::owned_names`].
-    pub fn owns(&self, name: &String) -> bool {
+    /// Whether the stack owns a name, as in [`Record::reserved_names`].
+    pub fn owns(&self, name: &ExportName) -> bool {
         self.says_exports && self.exports.contains_key(name)
             || [&self.withdrawing, &self.claims, &self.others].into_iter().any(|names| names.contains(name))
     }
@@ -263,6 +282,7 @@ fn is_true(flag: &bool) -> bool {
 
 /// Serializes the reads of an extract. Extracts with an error are never stored.
 mod reads {
+    use indexmap::IndexMap;
     use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
 
     use super::Reads;
@@ -309,6 +329,7 @@ fn written(region: &Region, now: Timestamp, stacks: BTreeMap<Cow<'_, str>, Cache
 mod tests {
     use super::super::testing::{consumer, key, producer, record, record_of};
     use super::*;
+    use crate::references::extract::by_export;
     use serde_json::json;
 
     fn region() -> Region {
@@ -340,17 +361,21 @@ mod tests {
     fn an_extract_says_what_its_record_says() {
         for (name, record) in records() {
             let extract = RecordReferences::of(&record);
-            assert_eq!(extract.exports, record.importable(), "{name}");
+            assert_eq!(extract.exports, by_export(record.importable()), "{name}");
             assert_eq!(extract.says_imports, record.says_imports(), "{name}");
             for one in ["A", "X", "Z", "W", "New", "Lost", "O", "Own", "Nope"].map(str::to_owned) {
-                assert_eq!(extract.owns(&one), record.owned_names().contains(&one), "{name} {one}");
+                assert_eq!(
+                    extract.owns(&one.as_str().into()),
+                    record.owned_names().contains(&one),
+                    "{name} {one}"
+                );
             }
         }
         let (_, busy) = records().remove(4);
         let busy = RecordReferences::of(&busy);
-        assert_eq!((busy.texts.len(), busy.superseded.as_slice()), (1, &["X".to_owned()][..]));
+        assert_eq!((busy.texts.len(), busy.superseded.as_slice()), (1, &["X".into()][..]));
         assert_eq!(busy.built_on["A"], "00");
-        assert_eq!((busy.withdrawing.len(), busy.others.as_slice()), (2, &["Lost".to_owned()][..]));
+        assert_eq!((busy.withdrawing.len(), busy.others.as_slice()), (2, &["Lost".into()][..]));
     }
 
     #[test]

@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 
 use super::imports::Reads;
+use crate::address::ResourceAddress;
+use crate::name::ExportName;
 use crate::safeguard::Safeguard;
 use crate::state::{CURRENT_VERSION, CfnImport, Import, Provenance, Provenances, Record};
 
@@ -26,10 +28,11 @@ pub fn of(record: &Record) -> Provenances {
 }
 
 /// Returns the names of the exports that a record lists as imports.
-fn imported(record: &Record) -> BTreeSet<String> {
+fn imported(record: &Record) -> BTreeSet<ExportName> {
     let strong = record.reads::<Import>().unwrap_or_default().into_iter().map(|import| import.export_name);
     strong
         .chain(record.reads::<CfnImport>().unwrap_or_default().into_iter().map(|import| import.export_name))
+        .map(ExportName::from)
         .collect()
 }
 
@@ -37,24 +40,28 @@ fn imported(record: &Record) -> BTreeSet<String> {
 ///
 /// Until the deploy is applied, there are no `leftovers`, and all earlier values stay. Afterwards, they stay only for the resources
 /// with these ids.
-pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<String>>) -> Provenances {
+pub(super) fn with(
+    record: &Record,
+    now: &Reads,
+    leftovers: Option<&BTreeSet<ResourceAddress>>,
+) -> Provenances {
     let leftovers = if Safeguard::ForgetEarlierValues.is_on() { leftovers } else { None };
     let mut before = of(record);
     let mut after = now.holds.clone();
     for name in now
         .imports
         .iter()
-        .map(|import| &import.export_name)
-        .chain(now.cfn_imports.iter().map(|import| &import.export_name))
+        .map(|import| import.export())
+        .chain(now.cfn_imports.iter().map(|import| import.export()))
     {
-        after.entry(name.clone()).or_insert_with(|| vec![Provenance::unknown(None)]);
+        after.entry(name.to_string()).or_insert_with(|| vec![Provenance::unknown(None)]);
     }
     for name in imported(record) {
         let earlier = before.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
-        let values = after.entry(name).or_default();
+        let values = after.entry(name.into()).or_default();
         for mut held in earlier {
             if let Some(leftovers) = leftovers {
-                held.users.iter_mut().for_each(|users| users.retain(|id| leftovers.contains(id)));
+                held.users.iter_mut().for_each(|users| users.retain(|id| leftovers.contains(id.as_str())));
                 // If the users of a value are unknown, any leftover resource may still have it.
                 if held.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
                     continue;
@@ -80,7 +87,7 @@ pub(super) fn with(record: &Record, now: &Reads, leftovers: Option<&BTreeSet<Str
 pub(super) fn set(record: &mut Record, mut holds: Provenances) {
     let imported = imported(record);
     // A missing entry already means "any value", so an entry that says only that is not stored.
-    holds.retain(|name, values| imported.contains(name) && *values != [Provenance::unknown(None)]);
+    holds.retain(|name, values| imported.contains(name.as_str()) && *values != [Provenance::unknown(None)]);
     // `builtOn` stands in for missing entries, so it must not bring back a value that has left.
     if let Some(mut deploy) = record.deploy() {
         let count = deploy.built_on.len();
@@ -123,7 +130,7 @@ mod tests {
         let imports = json!([{"exportName": "X", "sourceStack": "P", "sourceRegion": "us-east-1"}]);
         for (holds, leftovers, expected) in table {
             let before = record("C", json!({"imports": imports, "holds": holds}));
-            let left = leftovers.map(|ids| ids.iter().map(ToString::to_string).collect());
+            let left = leftovers.map(|ids| ids.iter().map(|id| ResourceAddress::from(*id)).collect());
             assert_eq!(json!(with(&before, &now, left.as_ref())["X"]), expected, "{holds} {leftovers:?}");
         }
     }

@@ -5,6 +5,8 @@
 
 use serde_json::Value;
 
+use crate::address::ResourceAddress;
+use crate::name::{ExportName, ResourceType};
 use crate::resource_types::holds_data;
 use crate::schema;
 use crate::state::tree::NESTED;
@@ -12,18 +14,18 @@ use crate::state::{Record, ResourceState};
 
 /// The physical ids and ARNs of the resources that stay, each with its logical id.
 #[derive(Debug, Default)]
-pub(super) struct Remaining(Vec<(String, String)>);
+pub(super) struct Remaining(Vec<(ResourceAddress, String)>);
 
 impl Remaining {
-    pub fn new(record: &Record, is_removed: impl Fn(&str) -> bool) -> Self {
+    pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
         let mut ids = Vec::new();
         // A handler may respond with the id of any resource.
         for (id, state) in record
-            .resources()
-            .filter(|(id, state)| !is_removed(id) && !schema::is_custom(state.resource_type()))
+            .resource_states()
+            .filter(|(id, state)| !is_removed(id) && !schema::is_custom(state.type_name()))
         {
             let arn = state.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
-            let own = [state.physical_id()].into_iter().chain(arn).filter(|text| !is_given_to(state, text));
+            let own = [state.id().as_str()].into_iter().chain(arn).filter(|text| !is_given_to(state, text));
             ids.extend(own.map(|text| (id.to_owned(), text.to_owned())));
         }
         Self(ids)
@@ -32,22 +34,22 @@ impl Remaining {
     /// Returns the texts that identify a removed resource and no other: its physical id, the ids of its parts, and those
     /// attributes that are neither plain numbers nor words that many resources share (`ACTIVE`, `PAY_PER_REQUEST`).
     pub fn identities(&self, state: &ResourceState) -> Vec<String> {
-        let owners = |text: &str| -> Vec<&str> {
-            self.0.iter().filter(|(_, known)| known == text).map(|(id, _)| id.as_str()).collect()
+        let owners = |text: &str| -> Vec<&ResourceAddress> {
+            self.0.iter().filter(|(_, known)| known == text).map(|(id, _)| id).collect()
         };
-        let mut found = vec![state.physical_id().to_owned()];
-        found.extend(state.cloud_control_resources().into_iter().map(|(_, identifier)| identifier));
-        if holds_data(state.resource_type())
-            || schema::lookup(state.resource_type()).is_some_and(|schema| schema.name.is_some())
+        let mut found = vec![state.id().to_string()];
+        found.extend(state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier.into()));
+        if holds_data(state.type_name())
+            || schema::lookup(state.type_name()).is_some_and(|schema| schema.name.is_some())
         {
             // Such a resource has a name of its own, even if another one is called the same.
-            found.retain(|text| text == state.physical_id() || !is_given_to(state, text));
+            found.retain(|text| text == state.id() || !is_given_to(state, text));
         } else {
-            let is_of_parent = |text: &str| state.dependency_ids().any(|id| owners(text).contains(&id));
+            let is_of_parent = |text: &str| state.depends_on().any(|id| owners(text).contains(&id));
             found.retain(|text| !is_given_to(state, text) && !is_of_parent(text));
         }
         // The outputs of a nested stack name what is in it, or what it was given.
-        if state.resource_type() == NESTED {
+        if state.type_name() == NESTED {
             return found;
         }
         let is_distinctive = |text: &&str| {
@@ -68,7 +70,7 @@ impl Remaining {
 fn is_given_to(state: &ResourceState, text: &str) -> bool {
     let properties = state.properties().as_object().into_iter().flatten();
     let mut with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
-    with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(state.resource_type(), property))
+    with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(state.type_name(), property))
 }
 
 fn has_text(value: &Value, text: &str) -> bool {
@@ -80,7 +82,7 @@ fn has_text(value: &Value, text: &str) -> bool {
 }
 
 /// Whether a property is called after the type that has it, as `Name`, `StageName` of a stage and `Domain` of a user pool domain are.
-fn is_own_name(type_name: &str, property: &str) -> bool {
+fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     let endings = ["Name", "Identifier", "Id", "Input"];
     type_name.ends_with(endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property))
 }
@@ -123,7 +125,7 @@ mod tests {
             "Table": resource_state("AWS::DynamoDB::Table", "files", json!({ "TableName": "files" }), json!({})),
         });
         let record = record("P", json!({ "resources": states }));
-        let remaining = Remaining::new(&record, |id| !["Files", "Work"].contains(&id));
+        let remaining = Remaining::new(&record, |id| !["Files", "Work"].contains(&id.as_str()));
         for (id, expected) in [
             ("Policy", ""),
             ("Emptier", ""),

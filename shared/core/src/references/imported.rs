@@ -10,8 +10,9 @@ use super::export_state::lock_of;
 use super::extract::digest;
 use super::imports::Reads;
 use super::resolve::FoundValue;
+use crate::address::{ResourceAddress, split_parent};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::name::{RecordKey, Region, RoleArn, StackName};
+use crate::name::{ExportName, RecordKey, Region, RoleArn, StackName};
 use crate::state::{CfnImport, CfnOutputRead, Dependency, Import, Provenance, Record};
 use crate::template::{self, ChangeLikelihood, Imports, OutputRead};
 use crate::value::{Node, Piece, Reason, Text};
@@ -23,20 +24,20 @@ use crate::value::{Node, Piece, Reason, Text};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Document", into = "Document")]
 pub struct Imported {
-    pub exports: IndexMap<String, FoundValue>,
+    pub exports: IndexMap<ExportName, FoundValue>,
     pub outputs: IndexMap<OutputRead, FoundValue>,
     /// Exports of stacks that CloudFormation manages. Nothing in them is a dynamic reference (requirement S15).
-    pub foreign_exports: IndexMap<String, Foreign>,
+    pub foreign_exports: IndexMap<ExportName, Foreign>,
     pub foreign_outputs: IndexMap<OutputRead, String>,
     /// The `ETag` of each producer's record from which a value came.
     pub etags: BTreeMap<RecordKey, String>,
     /// Exports that are known only after the deploy of another stack of this run (requirement E37).
-    pub later_exports: BTreeMap<String, RecordKey>,
+    pub later_exports: BTreeMap<ExportName, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
     /// The exports and outputs, with their producers, that have a value now and may have another after the producer's deploy.
     pub may_change: BTreeMap<(RecordKey, String), ChangeLikelihood>,
     /// Those of the exports that only stacks may import which do so already.
-    pub retired: BTreeSet<String>,
+    pub retired: BTreeSet<ExportName>,
     /// The stacks whose outputs were read, and that expire.
     pub expiring: BTreeSet<RecordKey>,
 }
@@ -49,7 +50,7 @@ pub struct Foreign {
 }
 
 impl Imports for Imported {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         if let Some(foreign) = self.foreign_exports.get(export) {
             return Ok(Node::text(foreign.value.as_str()));
         }
@@ -75,8 +76,8 @@ impl Imports for Imported {
         }
     }
 
-    fn export_change_likelihood(&self, export: &str) -> Option<ChangeLikelihood> {
-        self.may_change.get(&(self.exports.get(export)?.producer.clone(), export.to_owned())).copied()
+    fn export_change_likelihood(&self, export: &ExportName) -> Option<ChangeLikelihood> {
+        self.may_change.get(&(self.exports.get(export)?.producer.clone(), export.to_string())).copied()
     }
 
     fn output_change_likelihood(&self, read: &OutputRead) -> Option<ChangeLikelihood> {
@@ -135,8 +136,8 @@ impl Imported {
     pub fn of(&self, read: &template::Reads, account: &str) -> Reads {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
-        let held = |(name, places): (&String, &Vec<TemplateLocation>)| {
-            Some((name.clone(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
+        let held = |(name, places): (&ExportName, &Vec<TemplateLocation>)| {
+            Some((name.to_string(), vec![Provenance { users: users(places), ..self.provenance(name)? }]))
         };
         let entry = |output: &OutputRead| {
             let counts = read.outputs.contains_key(output) && output.other_account(account).is_none();
@@ -162,7 +163,7 @@ impl Imported {
             depends_on: BTreeSet::new(),
             cfn_imports: foreign
                 .map(|(name, one)| CfnImport {
-                    export_name: name.clone(),
+                    export_name: name.to_string(),
                     source_region: one.region.to_string(),
                 })
                 .collect(),
@@ -183,7 +184,7 @@ impl Imported {
     }
 
     /// Returns where the value of an import comes from.
-    pub fn provenance(&self, export: &str) -> Option<Provenance> {
+    pub fn provenance(&self, export: &ExportName) -> Option<Provenance> {
         let foreign = |foreign: &Foreign| Provenance::unknown(Some(digest(&foreign.value.as_str().into())));
         let own = self.exports.get(export).map(FoundValue::passed_on);
         own.or_else(|| self.foreign_exports.get(export).map(foreign))
@@ -193,7 +194,7 @@ impl Imported {
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
         let digests = imports.into_iter().filter_map(|import| {
-            let found = self.exports.get(&import.export_name)?;
+            let found = self.exports.get(import.export())?;
             Some((import.export_name, digest(&found.value).into()))
         });
         digests.collect()
@@ -203,7 +204,7 @@ impl Imported {
 /// Returns the logical ids of the resources at these places. They are not known if an output of a nested stack passes the value on.
 fn users(places: &[TemplateLocation]) -> Option<BTreeSet<String>> {
     let is_passed_on = |place: &TemplateLocation| {
-        place.logical_id.is_none() && place.stack.as_ref().is_some_and(|stack| stack.contains('~'))
+        place.logical_id.is_none() && place.stack.as_ref().is_some_and(|stack| split_parent(stack).is_some())
     };
     (!places.iter().any(is_passed_on))
         .then(|| places.iter().filter_map(|place| place.logical_id.clone()).collect())
@@ -213,7 +214,7 @@ fn users(places: &[TemplateLocation]) -> Option<BTreeSet<String>> {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document {
-    exports: IndexMap<String, FoundEntry>,
+    exports: IndexMap<ExportName, FoundEntry>,
     outputs: Vec<OutputEntry>,
     /// It is omitted if no value came from CloudFormation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -245,7 +246,7 @@ struct OutputEntry {
 #[serde(untagged)]
 enum ForeignEntry {
     Export {
-        export: String,
+        export: ExportName,
         region: Region,
         value: String,
     },
@@ -345,7 +346,7 @@ pub struct ImportSource {
     /// case.
     pub etag: Option<String>,
     /// The names of the exports, with the values that were read. There are none if only outputs of a stack that expires were read.
-    pub exports: Vec<(String, Value)>,
+    pub exports: Vec<(ExportName, Value)>,
 }
 
 #[cfg(test)]
@@ -371,14 +372,14 @@ mod tests {
         };
         let role = "arn:aws:iam::111122223333:role/reader";
         let imported = Imported {
-            exports: [("X".to_owned(), found(json!("x"), Some(json!({"$text": ["x"]}))))].into(),
+            exports: [("X".into(), found(json!("x"), Some(json!({"$text": ["x"]}))))].into(),
             outputs: [
                 (read("O", None), found(json!(1), None)),
                 (read("O", Some(role)), found(json!("o"), None)),
             ]
             .into(),
             foreign_exports: [(
-                "F".to_owned(),
+                "F".into(),
                 Foreign { region: key("P").region, value: "{{resolve:ssm:/p}}".into() },
             )]
             .into(),
@@ -412,11 +413,11 @@ mod tests {
             may_be_stabilizing: false,
         };
         let imported = Imported {
-            exports: [("X".to_owned(), found("P")), ("Y".to_owned(), found("P"))].into(),
+            exports: [("X".into(), found("P")), ("Y".into(), found("P"))].into(),
             etags: [(key("P"), "e".to_owned())].into(),
             ..Imported::default()
         };
-        let reads = template::Reads { exports: [("X".to_owned(), Vec::new())].into(), ..Default::default() };
+        let reads = template::Reads { exports: [("X".into(), Vec::new())].into(), ..Default::default() };
         let of = imported.of(&reads, "123456789012");
         assert_eq!(of.imports.iter().map(|import| import.export_name.as_str()).collect::<Vec<_>>(), ["X"]);
         let [source] = &imported.sources()[..] else { panic!("one producer") };

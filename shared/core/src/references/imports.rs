@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{holds, read_values};
+use crate::address::ResourceAddress;
 use crate::error::Result;
+use crate::name::ExportName;
 use crate::state::{
     CfnImport, CfnOutputRead, Dependency, Entry, Import, OutputRead, Provenances, ReadValues, Record,
 };
@@ -70,13 +72,13 @@ pub enum Save<'a> {
     Midway,
     /// A save after all resources of the template have their values. `leftovers` are the ids of the resources through which others
     /// may still have earlier ones.
-    Applied { leftovers: &'a BTreeSet<String> },
+    Applied { leftovers: &'a BTreeSet<ResourceAddress> },
     /// The last save of a successful run. `wanted` are the logical ids of its template. If the record has any
     /// other resource, or one that still has to be deleted, resources of an earlier template are left.
-    Success { wanted: &'a BTreeSet<String> },
+    Success { wanted: &'a BTreeSet<ResourceAddress> },
     /// The last save of a successful run that leaves outdated snapshots, and nothing else of earlier templates. `users` are the ids
     /// of the resources through which these have got their values.
-    Captured { users: &'a BTreeSet<String> },
+    Captured { users: &'a BTreeSet<ResourceAddress> },
     /// The save after a rollback that has left nothing of the run. `now` is what the record has listed before the run.
     RolledBack,
     /// The save after a run was refused before its first call, or after a first deploy was rolled back
@@ -121,7 +123,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::Applied { leftovers } => unite(record, now, Some(leftovers), false),
         Save::Success { wanted } => {
             let nothing_left = record.pending_deletes().is_empty()
-                && record.resources().all(|(logical_id, _)| wanted.contains(logical_id))
+                && record.resource_states().all(|(logical_id, _)| wanted.contains(logical_id))
                 && !passes_on_through_retired_export(record);
             unite(record, now, nothing_left.then_some(&BTreeSet::new()), nothing_left);
         }
@@ -133,13 +135,13 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
 /// Whether a retired export has a value from another stack. Its import has to stay, so that the producer keeps that value too.
 fn passes_on_through_retired_export(record: &Record) -> bool {
     let origins = record.origins();
-    let retired = record.retired();
+    let retired = record.retired_exports();
 
     let mut values = retired.keys().filter_map(|name| origins.get(name)).flatten();
     values.any(|value| value.resources.values().any(|stacks| !stacks.is_empty()))
 }
 
-fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>, replace: bool) {
+fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<ResourceAddress>>, replace: bool) {
     // The values are computed before the lists change, because they depend on which entries were there
     // before.
     let held = holds::with(record, now, leftovers);
@@ -153,16 +155,16 @@ fn unite(record: &mut Record, now: &Reads, leftovers: Option<&BTreeSet<String>>,
 }
 
 /// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given.
-fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<String>) {
+fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
     let held = holds::with(record, now, Some(users));
-    let is_only_captured = |name: &String| {
+    let is_only_captured = |name: &ExportName| {
         let is_imported = now.imports.iter().any(|import| import.export_name == *name)
             || now.cfn_imports.iter().any(|import| import.export_name == *name);
         !is_imported && held.get(name).is_some_and(|values| !values.is_empty())
     };
     let Ok(mut kept) = Reads::of(record) else { return unite(record, now, Some(users), false) };
-    kept.imports.retain(|import| is_only_captured(&import.export_name));
-    kept.cfn_imports.retain(|import| is_only_captured(&import.export_name));
+    kept.imports.retain(|import| is_only_captured(import.export()));
+    kept.cfn_imports.retain(|import| is_only_captured(import.export()));
     merge(record, &(&kept.imports | &now.imports), true);
     merge(record, &(&kept.cfn_imports | &now.cfn_imports), true);
     // The record does not say which resources have read an output.
@@ -215,8 +217,8 @@ mod tests {
         }
     }
 
-    fn ids(ids: &[&str]) -> BTreeSet<String> {
-        ids.iter().map(|id| (*id).to_owned()).collect()
+    fn ids(ids: &[&str]) -> BTreeSet<ResourceAddress> {
+        ids.iter().map(|id| (*id).into()).collect()
     }
 
     fn imports(record: &Record) -> String {
@@ -244,7 +246,7 @@ mod tests {
         for (save, states, with_pending, expected) in table {
             let mut record = consumer("C", &[("Old", "P"), ("Kept", "P")]);
             for id in states {
-                record.put_resource(id, resource_state());
+                record.put_resource(&(*id).into(), resource_state());
             }
             if with_pending {
                 record.add_pending_delete(&pending);
@@ -346,7 +348,7 @@ mod tests {
         let undone = Save::Undone { found: None };
         assert_eq!(record_imports(&mut first, &Reads::default(), undone), RecordAction::Delete);
         // If a resource is left, the imports that it may use stay.
-        first.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "q"));
+        first.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(record_imports(&mut first, &reads(&[("Y", "P")]), undone), RecordAction::Save);
         assert_eq!(imports(&first), "X<P Y<P");
     }

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::extract::RecordReferences;
 use crate::error::{Code, Error, Result};
-use crate::name::{RecordKey, Region};
+use crate::name::{ExportName, RecordKey, Region};
 use crate::timestamp::Timestamp;
 use crate::value::same;
 
@@ -31,7 +31,7 @@ pub struct Index {
     /// The fields of the document. `exports` is empty here, and only keeps its place among them.
     document: Map<String, Value>,
     /// Copies of an index share the entries, because those of a large region take tens of megabytes.
-    exports: IndexMap<String, Arc<StoredEntry>>,
+    exports: IndexMap<ExportName, Arc<StoredEntry>>,
 }
 
 /// What the index says about an export.
@@ -89,7 +89,7 @@ impl Index {
         };
         let exports: Option<IndexMap<_, _>> = std::mem::take(entries)
             .into_iter()
-            .map(|(name, entry)| Some((name, Arc::new(StoredEntry::parse(entry)?))))
+            .map(|(name, entry)| Some((name.into(), Arc::new(StoredEntry::parse(entry)?))))
             .collect();
         let here = document.get("region").is_none_or(|named| named.as_str() == Some(region.as_str()));
         Ok(match exports {
@@ -134,15 +134,15 @@ impl Index {
         &self.region
     }
 
-    pub fn lookup(&self, name: &str) -> Option<IndexEntry> {
+    pub fn lookup(&self, name: &ExportName) -> Option<IndexEntry> {
         let entry = &self.exports.get(name)?.known;
         // An import looks only at its own region (requirement E32), so an entry of another region does not count.
         (entry.producer.region == self.region).then(|| entry.clone())
     }
 
     /// Returns the exported names in the order of the document.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.exports.keys().map(String::as_str)
+    pub fn names(&self) -> impl Iterator<Item = &ExportName> {
+        self.exports.keys()
     }
 
     /// Updates the entries of stacks from their records, with one pass over the index. A stack without a record is gone.
@@ -177,7 +177,7 @@ impl Index {
     }
 
     /// Sets one entry. If its producer stays the same, its unknown fields are kept.
-    pub fn patch(&mut self, name: &str, entry: &IndexEntry) {
+    pub fn patch(&mut self, name: &ExportName, entry: &IndexEntry) {
         let earlier = self.exports.get(name).filter(|earlier| earlier.known.producer == entry.producer);
         let unknown = earlier.map(|earlier| earlier.unknown.clone()).unwrap_or_default();
         self.exports.insert(name.to_owned(), Arc::new(StoredEntry { known: entry.clone(), unknown }));
@@ -196,7 +196,7 @@ impl Index {
             document.shift_remove("lastModified");
             Value::Object(document)
         };
-        let has_the_same = |(name, entry): (&String, &Arc<StoredEntry>)| {
+        let has_the_same = |(name, entry): (&ExportName, &Arc<StoredEntry>)| {
             other
                 .exports
                 .get(name)
@@ -210,7 +210,7 @@ impl Index {
 
 impl Serialize for Index {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        let exports: IndexMap<&String, &StoredEntry> =
+        let exports: IndexMap<&ExportName, &StoredEntry> =
             self.exports.iter().map(|(name, entry)| (name, entry.as_ref())).collect();
         let mut fields = serializer.serialize_map(None)?;
         for (name, value) in &self.document {
@@ -226,7 +226,7 @@ impl Serialize for Index {
 /// Returns the sort key of a record that exports a name. The first record gives the name its value. Records
 /// of version 9, which own their names, come before older ones. A record that only holds the export comes after its new
 /// owner. The scan for a missed import and the rebuilt index both use this key, so they agree.
-pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &str) -> Rank<'k> {
+pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &ExportName) -> Rank<'k> {
     (!record.says_exports, record.only_holds(name), key)
 }
 
@@ -317,7 +317,7 @@ mod tests {
             panic!()
         };
         assert_eq!(String::from_utf8(index.to_bytes()).unwrap(), SEED);
-        let entry = index.lookup("BucketArn").unwrap();
+        let entry = index.lookup(&"BucketArn".into()).unwrap();
         assert_eq!((entry.producer, entry.etag), (key("Producer"), None));
         // An entry keeps its unknown fields until another producer takes it over.
         let again = record(
@@ -327,7 +327,7 @@ mod tests {
         index.update(&[(&key("Producer"), Some(&RecordReferences::of(&again)))]);
         assert_eq!(String::from_utf8(index.to_bytes()).unwrap(), SEED);
         let etag = Some("\"e\"".to_owned());
-        index.patch("BucketArn", &IndexEntry { value: entry.value, producer: key("Other"), etag });
+        index.patch(&"BucketArn".into(), &IndexEntry { value: entry.value, producer: key("Other"), etag });
         let body = String::from_utf8(index.to_bytes()).unwrap();
         assert!(!body.contains("future") && body.contains("\"producerEtag\": \"\\\"e\\\"\""), "{body}");
     }
@@ -389,14 +389,14 @@ mod tests {
                 for at in order {
                     index.update(&[(&stacks[at].0, Some(&RecordReferences::of(stacks[at].1)))]);
                 }
-                assert_eq!(index.lookup("VpcId").unwrap().value, "exported");
+                assert_eq!(index.lookup(&"VpcId".into()).unwrap().value, "exported");
                 let rebuilt = Index::rebuild(&region(), order.map(|at| (&stacks[at].0, &extracts[at], None)));
                 assert!(rebuilt.says_the_same(&index));
             }
         }
         let mut alone = Index::new(&region());
         alone.update(&[(&key("Stg"), Some(&RecordReferences::of(&record("Stg", plain))))]);
-        assert_eq!(alone.lookup("VpcId"), None, "no such export");
+        assert_eq!(alone.lookup(&"VpcId".into()), None, "no such export");
     }
 
     #[test]
@@ -411,7 +411,7 @@ mod tests {
             Some(&RecordReferences::of(&record_of(8, "B", json!({"outputs": {"X": 1}})))),
         )]);
         assert_eq!(entries(&index), "X<A Y<A");
-        assert_eq!(index.lookup("X").unwrap().value, 0);
+        assert_eq!(index.lookup(&"X".into()).unwrap().value, 0);
     }
 
     #[test]
@@ -454,7 +454,7 @@ mod tests {
     fn e32_another_region_is_not_served_nor_indexed() {
         let entry = json!({"value": "v", "producerStack": "P", "producerRegion": "eu-west-1"});
         let index = index(&json!({"indexVersion": 1, "exports": {"X": entry}}));
-        assert_eq!(index.lookup("X"), None);
+        assert_eq!(index.lookup(&"X".into()), None);
         let far = RecordKey::parse("P", "eu-west-1").unwrap();
         let mut own = Index::new(&region());
         own.update(&[(&far, Some(&RecordReferences::of(&producer("P", &["X"]))))]);

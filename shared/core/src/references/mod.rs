@@ -41,7 +41,7 @@ pub mod scan;
 pub(crate) use identities::contains_name;
 
 /// Puts names in backticks and joins them, for messages.
-fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+fn quoted(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     let names: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
     names.join(", ")
 }

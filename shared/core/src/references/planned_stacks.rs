@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::export_state::{DroppedExports, is_within};
 use super::exports::{OutputEntries, OutputEntry, Published};
+use super::extract::by_export;
 use super::resolve::{FoundValue, missing_output};
 use super::{abridged, origins};
 use crate::error::{Code, Error, Result};
-use crate::name::{RecordKey, Region};
+use crate::name::{ExportName, RecordKey, Region};
 use crate::secrets::placeholders;
 use crate::state::{Provenances, Record};
 use crate::template::ChangeLikelihood;
@@ -25,8 +26,8 @@ pub struct PlannedStacks {
 struct Member {
     key: RecordKey,
     /// The names that the stack will export.
-    names: BTreeSet<String>,
-    dropped: BTreeSet<String>,
+    names: BTreeSet<ExportName>,
+    dropped: BTreeSet<ExportName>,
     /// Where the values on record come from.
     origins: Provenances,
     plan: Planned,
@@ -60,13 +61,13 @@ impl PlannedStacks {
         &mut self,
         key: &RecordKey,
         before: Option<&Record>,
-        names: impl IntoIterator<Item = &'n str>,
+        names: impl IntoIterator<Item = &'n ExportName>,
     ) {
-        let names: BTreeSet<String> = names.into_iter().map(str::to_owned).collect();
+        let names: BTreeSet<ExportName> = names.into_iter().cloned().collect();
         // A claim on record is that of a run that died, and this run clears it.
         let owned =
-            |record: &Record| record.importable().into_iter().map(|(name, _)| name).chain(record.claims());
-        let exported: BTreeSet<String> = before.into_iter().flat_map(owned).collect();
+            |record: &Record| by_export(record.importable()).into_keys().chain(record.claimed_names());
+        let exported: BTreeSet<ExportName> = before.into_iter().flat_map(owned).collect();
         let dropped = exported.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
         self.stacks.push(Member { key: key.clone(), names, dropped, origins, plan: Planned::NotYet });
@@ -84,7 +85,7 @@ impl PlannedStacks {
     }
 
     /// Adds a stack that will export `names`, and has only some values so far.
-    pub fn add_pending(&mut self, key: RecordKey, names: BTreeSet<String>, offered: Published) {
+    pub fn add_pending(&mut self, key: RecordKey, names: BTreeSet<ExportName>, offered: Published) {
         let origins = offered.origins.clone();
         self.stacks.push(Member {
             key,
@@ -121,7 +122,7 @@ impl PlannedStacks {
     }
 
     /// Whether a stack of the run will export a name in a region.
-    pub fn will_export(&self, region: &Region, name: &str) -> bool {
+    pub fn will_export(&self, region: &Region, name: &ExportName) -> bool {
         self.stacks.iter().any(|member| member.key.region == *region && member.names.contains(name))
     }
 
@@ -137,7 +138,7 @@ impl PlannedStacks {
     /// # Errors
     /// Returns [`Code::ExportNameTakenError`], which lists every such name with its stacks (requirement E4).
     pub fn check(&self) -> Result<()> {
-        let mut owners: BTreeMap<(&str, &str), Vec<&RecordKey>> = BTreeMap::new();
+        let mut owners: BTreeMap<(&str, &ExportName), Vec<&RecordKey>> = BTreeMap::new();
         for member in &self.stacks {
             for name in &member.names {
                 owners.entry((member.key.region.as_str(), name)).or_default().push(&member.key);
@@ -180,7 +181,7 @@ impl PlannedStacks {
 
     /// Returns what the stack `own` will import, if a stack that was planned before it exports the name. If
     /// the result is `None`, only a record can have the export.
-    pub fn export(&self, own: &RecordKey, name: &str) -> Option<Ahead> {
+    pub fn export(&self, own: &RecordKey, name: &ExportName) -> Option<Ahead> {
         let member = self.stacks.iter().find(|member| {
             member.key != *own && member.key.region == own.region && member.names.contains(name)
         })?;
@@ -208,9 +209,9 @@ impl PlannedStacks {
         let (found, names): (_, Vec<&String>) = match &member.plan {
             Planned::NotYet => return Ok(None),
             Planned::Failed => return Ok(Some(Ahead::After(member.key.clone()))),
-            Planned::Pending(offered) => return Ok(Some(pending(member, offered, name))),
+            Planned::Pending(offered) => return Ok(Some(pending(member, offered, &name.into()))),
             Planned::Staged(published) => {
-                (staged(member, published, name), published.outputs.keys().collect())
+                (staged(member, published, &name.into()), published.outputs.keys().collect())
             }
             Planned::Listing(listing) => {
                 let found = listing.entries.get(name).map(|entry| ahead(member, name, entry));
@@ -219,16 +220,16 @@ impl PlannedStacks {
         };
         let names = names.iter().map(|name| name.as_str());
         found.map(Some).ok_or_else(|| {
-            missing_output(source, name, " once this run has deployed it: it will have", names)
+            missing_output(source, &name.into(), " once this run has deployed it: it will have", names)
         })
     }
 }
 
-fn pending(member: &Member, offered: &Published, name: &str) -> Ahead {
+fn pending(member: &Member, offered: &Published, name: &ExportName) -> Ahead {
     staged(member, offered, name).unwrap_or_else(|| Ahead::After(member.key.clone()))
 }
 
-fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &str) -> Option<Ahead> {
+fn staged(Member { key, origins, .. }: &Member, published: &Published, name: &ExportName) -> Option<Ahead> {
     let value = published.outputs.get(name)?;
     Some(Ahead::Value(FoundValue {
         producer: key.clone(),
@@ -245,7 +246,7 @@ fn ahead(Member { key, origins, .. }: &Member, name: &str, entry: &OutputEntry) 
     match entry.value.stored() {
         Ok(value) => Ahead::Value(FoundValue {
             producer: key.clone(),
-            provenance: origins::find(origins, name, &value).cloned(),
+            provenance: origins::find(origins, &name.into(), &value).cloned(),
             value,
             text: placeholders::note(&entry.value),
             patch: false,
@@ -291,10 +292,10 @@ mod tests {
     #[test]
     fn e29_what_the_run_gives_up_and_who_has_it_then() {
         let mut run = planned_stacks(&[("P1", &["X", "Y"], &["Y=y"]), ("P2", &[], &["X=x"])]);
-        assert_eq!(run.dropped(), [(key("P1"), "X".to_owned())].into());
+        assert_eq!(run.dropped(), [(key("P1"), "X".into())].into());
         assert_eq!(run.check(), Ok(()));
         // `P2` is not planned yet, so the records decide.
-        assert_eq!(run.export(&key("C"), "X"), None);
+        assert_eq!(run.export(&key("C"), &"X".into()), None);
         run.plan(&key("P2"), &listing(&["X=x"]));
         let value = FoundValue {
             producer: key("P2"),
@@ -304,15 +305,15 @@ mod tests {
             patch: false,
             may_be_stabilizing: false,
         };
-        assert_eq!(run.export(&key("C"), "X"), Some(Ahead::Value(value)));
+        assert_eq!(run.export(&key("C"), &"X".into()), Some(Ahead::Value(value)));
         // Two stacks may also swap their exports.
         let swap = planned_stacks(&[("P1", &["X"], &["Y=y"]), ("P2", &["Y"], &["X=x"])]);
         assert_eq!((swap.check(), swap.dropped().len()), (Ok(()), 2));
         // Every output of a record below version 9 can be imported. A new stack has nothing to give up.
         let mut old = PlannedStacks::default();
-        old.add(&key("P"), Some(&record_of(8, "P", json!({"outputs": {"A": 1, "B": 2}}))), ["B"]);
-        old.add(&key("N"), None, ["A"]);
-        assert_eq!(old.dropped(), [(key("P"), "A".to_owned())].into());
+        old.add(&key("P"), Some(&record_of(8, "P", json!({"outputs": {"A": 1, "B": 2}}))), [&"B".into()]);
+        old.add(&key("N"), None, [&"A".into()]);
+        assert_eq!(old.dropped(), [(key("P"), "A".into())].into());
     }
 
     #[test]
@@ -331,7 +332,7 @@ mod tests {
         );
         assert_eq!(error.details()["names"], json!(["X", "Y"]));
         let mut regions = planned_stacks(&[("P1", &[], &["X=1"])]);
-        regions.add(&RecordKey::parse("P1", "eu-west-1").unwrap(), None, ["X"]);
+        regions.add(&RecordKey::parse("P1", "eu-west-1").unwrap(), None, [&"X".into()]);
         assert_eq!(regions.check(), Ok(()));
     }
 
@@ -341,16 +342,16 @@ mod tests {
         let mut run = planned_stacks(&[("P", &["X"], &entries), ("C", &[], &[])]);
         run.plan(&key("P"), &listing(&entries));
         let c = key("C");
-        assert_eq!(run.export(&c, "X"), Some(Ahead::After(key("P"))));
+        assert_eq!(run.export(&c, &"X".into()), Some(Ahead::After(key("P"))));
         // An output that is not exported cannot be imported, nor can an export of the same stack or another
         // region (requirement E32).
-        assert_eq!(run.export(&c, "o"), None);
-        assert_eq!(run.export(&key("P"), "X"), None);
+        assert_eq!(run.export(&c, &"o".into()), None);
+        assert_eq!(run.export(&key("P"), &"X".into()), None);
         let far = RecordKey::parse("C", "eu-west-1").unwrap();
-        assert_eq!(run.export(&far, "X"), None);
+        assert_eq!(run.export(&far, &"X".into()), None);
         // A stack that cannot be planned causes no errors in those that read from it.
         run.fail(&key("P"));
-        assert_eq!(run.export(&c, "X"), Some(Ahead::After(key("P"))));
+        assert_eq!(run.export(&c, &"X".into()), Some(Ahead::After(key("P"))));
         assert_eq!(run.output(&c, &key("P"), "Nope").unwrap(), Some(Ahead::After(key("P"))));
     }
 

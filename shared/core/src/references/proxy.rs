@@ -15,7 +15,7 @@ use super::remains::is_remaining;
 use super::scan::{self, Scan};
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::safeguard::Safeguard;
 use crate::state::{ProxySettings, Record};
 use crate::template::Template;
@@ -37,12 +37,12 @@ const KEEPS_ID: &str = "cdkd:keeps-id";
 pub struct ProxyPlan {
     pub settings: ProxySettings,
     /// The exports that leave the proxy stack before any resource is touched.
-    pub leaving: Vec<String>,
+    pub leaving: Vec<ExportName>,
     /// The exports that other stacks of the run give up. They enter only in the clean-up, when they have left the other proxy stacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub arriving: Vec<String>,
+    pub arriving: Vec<ExportName>,
     /// The name of the output for each export of the root stack.
-    pub keys: BTreeMap<String, String>,
+    pub keys: BTreeMap<ExportName, String>,
     /// The settings that this deploy adds to the record. A rollback takes them off again.
     #[serde(default)]
     pub added: ProxySettings,
@@ -90,7 +90,7 @@ impl ProxyPlan {
     pub fn new(
         before: ProxySettings,
         settings: ProxySettings,
-        exported: Vec<String>,
+        exported: Vec<ExportName>,
         difference: &Difference,
         root: &OutputEntries,
     ) -> Self {
@@ -104,7 +104,7 @@ impl ProxyPlan {
             settings,
             leaving,
             arriving: Vec::new(),
-            keys: exports.map(|(name, entry)| (name.clone(), entry.output.clone())).collect(),
+            keys: exports.map(|(name, entry)| (name.as_str().into(), entry.output.clone())).collect(),
             added: settings.without(before),
             deployed: ProxySettings::default(),
         }
@@ -115,7 +115,7 @@ impl ProxyPlan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyOutput {
     pub value: String,
-    pub export: Option<String>,
+    pub export: Option<ExportName>,
 }
 
 /// The content of a proxy stack. If it is empty, there is no stack.
@@ -124,7 +124,7 @@ pub struct Proxy {
     /// The outputs by their names.
     pub outputs: BTreeMap<String, ProxyOutput>,
     /// The names of the exports that the stack imports.
-    pub imports: BTreeSet<String>,
+    pub imports: BTreeSet<ExportName>,
     /// Whether resources were built on the `AWS::StackId` of this stack. A release into another stack would change or replace them.
     pub keeps_id: bool,
 }
@@ -141,17 +141,17 @@ pub fn is_proxy(template: &Value) -> bool {
 }
 
 /// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks.
-pub fn exports_of<'r>(records: impl Iterator<Item = &'r Record> + Clone) -> Vec<String> {
+pub fn exports_of<'r>(records: impl Iterator<Item = &'r Record> + Clone) -> Vec<ExportName> {
     let has_exports = records.clone().any(|record| record.proxy().exports);
     if !has_exports {
         return Vec::new();
     }
     let exports = records.flat_map(|record| record.importable().into_iter().chain(record.withdrawing()));
-    exports.map(|(name, _)| name).collect()
+    exports.map(|(name, _)| name.into()).collect()
 }
 
 /// Returns the name of the output that shows the value of an import.
-pub fn output_of_import(export: &str) -> String {
+pub fn output_of_import(export: &ExportName) -> String {
     format!("Import{}", digest(&json!(export)))
 }
 
@@ -162,9 +162,11 @@ impl Proxy {
         for (key, output) in template["Outputs"].as_object().into_iter().flatten() {
             let export = output["Export"]["Name"].as_str().map(str::to_owned);
             if let Some(value) = output["Value"].as_str() {
-                proxy.outputs.insert(key.clone(), ProxyOutput { value: value.into(), export });
+                proxy
+                    .outputs
+                    .insert(key.clone(), ProxyOutput { value: value.into(), export: export.map(Into::into) });
             }
-            proxy.imports.extend(output["Value"]["Fn::ImportValue"].as_str().map(str::to_owned));
+            proxy.imports.extend(output["Value"]["Fn::ImportValue"].as_str().map(ExportName::from));
         }
         proxy
     }
@@ -217,14 +219,14 @@ impl Proxy {
     }
 
     /// Returns the exports that `next` removes or changes. CloudFormation refuses this for those in use.
-    pub fn touched_by(&self, next: &Self) -> Vec<String> {
+    pub fn touched_by(&self, next: &Self) -> Vec<ExportName> {
         let after = next.exports();
         let touched = self.exports().into_iter().filter(|(name, before)| after.get(name) != Some(before));
-        touched.map(|(name, _)| name.to_owned()).collect()
+        touched.map(|(name, _)| name.into()).collect()
     }
 
     #[must_use]
-    pub fn without(&self, exports: &[String]) -> Self {
+    pub fn without(&self, exports: &[ExportName]) -> Self {
         let mut next = self.clone();
         next.outputs.retain(|_, output| output.export.as_ref().is_none_or(|name| !exports.contains(name)));
         next
@@ -232,7 +234,7 @@ impl Proxy {
 
     /// Does the same as [`Self::without`], but keeps the outputs that stacks of CloudFormation may read. `root` is the record.
     #[must_use]
-    pub fn unexporting(&self, exports: &[String], root: &Record) -> Self {
+    pub fn unexporting(&self, exports: &[ExportName], root: &Record) -> Self {
         let mut next = self.without(exports);
         for name in root.proxy_outputs() {
             let Some(output) = self.outputs.get(&name) else { continue };
@@ -265,15 +267,17 @@ impl Proxy {
         let mut exports: Vec<_> =
             exporters.iter().flat_map(|record| plain(record, record.importable())).collect();
         // A retired export gets no new importers, and its value may be one that another tool has stored.
-        let retired = records.first().map(|root| root.retired()).unwrap_or_default();
-        exports.retain(|(name, _)| known.contains_key(name.as_str()) || !retired.contains_key(name));
+        let retired = records.first().map(|root| root.retired_exports()).unwrap_or_default();
+        exports.retain(|(name, _)| known.contains_key(name.as_str()) || !retired.contains_key(name.as_str()));
         // An export that may be in use keeps its output, so these choose their names first.
         exports.sort_by_key(|(name, _)| !known.contains_key(name.as_str()));
         for (name, value) in exports {
             let key = known.get(name.as_str()).map(|(key, _)| (*key).to_owned());
-            let key = key.or_else(|| plan.keys.get(&name).cloned()).filter(|key| !outputs.contains_key(key));
+            let key = key
+                .or_else(|| plan.keys.get(name.as_str()).cloned())
+                .filter(|key| !outputs.contains_key(key));
             let key = key.unwrap_or_else(|| format!("Export{}", digest(&json!(name))));
-            outputs.insert(key, ProxyOutput { value, export: Some(name) });
+            outputs.insert(key, ProxyOutput { value, export: Some(name.into()) });
         }
         let root = if plan.settings.outputs { records.first() } else { None };
         for (key, value) in root.into_iter().flat_map(|record| plain(record, record.outputs())) {
@@ -339,7 +343,7 @@ mod tests {
     const ALL: ProxySettings = ProxySettings { exports: true, imports: true, outputs: true };
 
     fn plan(keys: &[(&str, &str)]) -> ProxyPlan {
-        let keys = keys.iter().map(|(name, key)| ((*name).to_owned(), (*key).to_owned())).collect();
+        let keys = keys.iter().map(|(name, key)| ((*name).into(), (*key).into())).collect();
         ProxyPlan { settings: ALL, keys, ..ProxyPlan::default() }
     }
 
@@ -382,7 +386,7 @@ mod tests {
         let mut root = record("P", json!({ "outputs": outputs, "exportNames": ["X"], "proxyOutputs": read }));
         let proxy = Proxy::default().publishing(&plan(&[("X", "Out")]), &[&root]);
         assert_eq!(proxy.outputs.keys().collect::<Vec<_>>(), ["Out", "Read"]);
-        let opened = proxy.unexporting(&["X".to_owned()], &root);
+        let opened = proxy.unexporting(&["X".into()], &root);
         assert_eq!(opened.outputs["Out"], ProxyOutput { value: "o".into(), export: None });
 
         assert!(proxy.publishing(&ProxyPlan::default(), &[&root]).is_empty());
@@ -424,7 +428,7 @@ mod tests {
         let difference =
             Difference { withdrawn: vec![gone], changed: vec!["B".into()], ..Difference::default() };
         let leaving = |before, after| {
-            let exported = ["A", "B", "C"].map(str::to_owned).into();
+            let exported = ["A", "B", "C"].map(Into::into).into();
             ProxyPlan::new(before, after, exported, &difference, &OutputEntries::default()).leaving
         };
         assert_eq!(leaving(ALL, ALL), ["A", "B"]);

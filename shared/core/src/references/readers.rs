@@ -182,8 +182,8 @@ impl<'r> Downstream<'r> {
                     continue;
                 }
                 let exporter = by_key.get(&source).and_then(|record| record.ok());
-                let current = exporter.and_then(|record| record.exports.get(&import.export_name)).map(digest);
-                let mut held = reads.holds.get(&import.export_name).into_iter().flatten();
+                let current = exporter.and_then(|record| record.exports.get(import.export())).map(digest);
+                let mut held = reads.holds.get(import.export()).into_iter().flatten();
                 if held.any(|held| held.value != current) {
                     found.insert(key);
                 }

@@ -51,7 +51,7 @@ impl<'a> Address<'a> {
 /// Whether a resource remains only because it [names others](crate::template::drawn_names). It leaves its stack before it changes,
 /// because CloudFormation could neither give secrets to its handler nor keep those of the response.
 pub fn remains_until_changed(state: &ResourceState) -> bool {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     Address::of(state).is_some() && schema::is_custom(type_name) && !facts(type_name).is_created_once
 }
 
@@ -111,7 +111,7 @@ impl Remains {
                 }
                 properties.insert(name.clone(), value.clone());
             }
-            let mut resource = json!({ "Type": state.resource_type(), "Properties": properties });
+            let mut resource = json!({ "Type": state.type_name(), "Properties": properties });
             if let Some(policy) = state.update_replace_policy() {
                 resource["UpdateReplacePolicy"] = json!(policy);
             }
@@ -132,7 +132,7 @@ impl Remains {
     /// Corrects a record that says that a resource remains in the stack `name`, although that stack no longer has it.
     pub fn correct(&self, name: &str, record: &mut Record) {
         let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
-        let lost = record.resources().filter(|(_, state)| Address::of(state).is_some_and(is_lost));
+        let lost = record.resource_states().filter(|(_, state)| Address::of(state).is_some_and(is_lost));
         let lost: Vec<_> = lost.map(|(id, state)| (id.to_owned(), state.clone())).collect();
         for (id, mut state) in lost {
             state.leave_stack();
@@ -148,7 +148,7 @@ impl Remains {
     pub fn check_release(&self, name: &str, record: &Record) -> Result<()> {
         let is_on_record = |logical_id: &str| {
             let place = Address { stack: name, logical_id };
-            record.resources().any(|(_, state)| Address::of(state) == Some(place))
+            record.resource_states().any(|(_, state)| Address::of(state) == Some(place))
         };
         let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
         let Some(stranger) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };

@@ -6,24 +6,25 @@ use serde_json::Value;
 
 use super::exports::{Why, Withdrawal};
 use super::identities::{Remaining, contains_name};
-use crate::name::StackName;
+use crate::address::ResourceAddress;
+use crate::name::{ExportName, StackName};
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemovedResources {
     /// The logical ids of resource states whose resource is replaced or deleted.
-    ids: BTreeSet<String>,
+    ids: BTreeSet<ResourceAddress>,
     /// The resources of those resource states, and earlier ones that still have to be deleted.
     resources: Vec<Removed>,
     /// The stacks from which some of them have moved here.
     pub(super) former_stacks: BTreeSet<StackName>,
     /// The stack's own exports that name one of them now, each with its logical id.
-    pub(super) exports: BTreeMap<String, String>,
+    pub(super) exports: BTreeMap<ExportName, ResourceAddress>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 struct Removed {
-    logical_id: String,
+    address: ResourceAddress,
     fingerprint: String,
     /// The texts that identify the resource.
     texts: Vec<String>,
@@ -34,18 +35,19 @@ impl RemovedResources {
     /// each with its logical id and its fingerprint.
     pub(crate) fn new(
         record: &Record,
-        ids: BTreeSet<String>,
-        removed: &[(&str, String, &ResourceState)],
+        ids: BTreeSet<ResourceAddress>,
+        removed: &[(&ResourceAddress, String, &ResourceState)],
     ) -> Self {
         if removed.is_empty() {
             return Self::default();
         }
         let remaining = Remaining::new(record, |id| ids.contains(id));
-        let describe = |(logical_id, fingerprint, state): &(&str, String, &ResourceState)| Removed {
-            logical_id: (*logical_id).to_owned(),
-            fingerprint: fingerprint.clone(),
-            texts: remaining.identities(state),
-        };
+        let describe =
+            |(logical_id, fingerprint, state): &(&ResourceAddress, String, &ResourceState)| Removed {
+                address: (*logical_id).to_owned(),
+                fingerprint: fingerprint.clone(),
+                texts: remaining.identities(state),
+            };
         Self {
             resources: removed.iter().map(describe).collect(),
             former_stacks: removed.iter().filter_map(|(.., state)| state.former_stack()).collect(),
@@ -87,14 +89,17 @@ impl RemovedResources {
         self.resources.iter().flat_map(|removed| &removed.texts).map(String::as_str)
     }
 
-    pub(super) fn logical_ids(&self) -> impl Iterator<Item = &str> {
-        self.resources.iter().map(|removed| removed.logical_id.as_str())
+    pub(super) fn logical_ids(&self) -> impl Iterator<Item = &ResourceAddress> {
+        self.resources.iter().map(|removed| &removed.address)
     }
 
     /// Returns the logical ids of those from which a value comes, each with the stacks through which it has come.
-    pub(crate) fn among<'r>(&'r self, of: &'r Provenance) -> impl Iterator<Item = (&'r str, &'r [String])> {
+    pub(crate) fn among<'r>(
+        &'r self,
+        of: &'r Provenance,
+    ) -> impl Iterator<Item = (&'r ResourceAddress, &'r [String])> {
         let found = |removed: &'r Removed| {
-            Some((removed.logical_id.as_str(), of.resources.get(&removed.fingerprint)?.as_slice()))
+            Some((&removed.address, of.resources.get(&removed.fingerprint)?.as_slice()))
         };
         self.resources.iter().filter_map(found)
     }
@@ -105,33 +110,33 @@ impl RemovedResources {
         &'r self,
         value: &Value,
         provenance: Option<&'r Provenance>,
-        mut references: impl Iterator<Item = &'r String>,
-    ) -> Option<&'r str> {
+        mut references: impl Iterator<Item = &'r ResourceAddress>,
+    ) -> Option<&'r ResourceAddress> {
         let known = provenance.and_then(|provenance| self.among(provenance).next()).map(|(id, _)| id);
         if known.is_some() || provenance.is_some_and(|provenance| !provenance.is_partial) {
             return known;
         }
-        references
-            .find(|id| self.ids.contains(*id))
-            .map(String::as_str)
-            .or_else(|| self.found_in(value).next())
+        references.find(|id| self.ids.contains(*id)).or_else(|| self.found_in(value).next())
     }
 
     /// Returns the logical ids of those resources whose physical ids or attributes a value contains.
-    pub(crate) fn found_in<'r>(&'r self, value: &Value) -> impl Iterator<Item = &'r str> {
+    pub(crate) fn found_in<'r>(&'r self, value: &Value) -> impl Iterator<Item = &'r ResourceAddress> {
         let text = value.as_str().unwrap_or_default();
         let found = self
             .resources
             .iter()
             .filter(move |removed| removed.texts.iter().any(|name| contains_name(text, name)));
-        found.map(|removed| removed.logical_id.as_str())
+        found.map(|removed| &removed.address)
     }
 
     /// Returns the fingerprints of the resources with these logical ids.
-    pub(crate) fn fingerprints<'r>(&'r self, ids: &'r BTreeSet<String>) -> impl Iterator<Item = &'r String> {
+    pub(crate) fn fingerprints<'r>(
+        &'r self,
+        ids: &'r BTreeSet<ResourceAddress>,
+    ) -> impl Iterator<Item = &'r String> {
         self.resources
             .iter()
-            .filter(|removed| ids.contains(&removed.logical_id))
+            .filter(|removed| ids.contains(&removed.address))
             .map(|removed| &removed.fingerprint)
     }
 }

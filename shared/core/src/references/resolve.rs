@@ -14,7 +14,7 @@ use super::extract::{RecordReferences, digest};
 use super::index::{Index, Rank, precedence};
 use super::{origins, quoted};
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::secrets::placeholders;
 use crate::state::{Import, Provenance, Record};
 use crate::value::{MASK, Node, Piece, Text};
@@ -37,19 +37,25 @@ pub struct FoundValue {
 
 impl FoundValue {
     /// Returns the entry of the consumer's `imports` that protects this export.
-    pub fn import(&self, name: &str) -> Import {
+    pub fn import(&self, name: &ExportName) -> Import {
         Import {
-            export_name: name.to_owned(),
+            export_name: name.to_string(),
             source_stack: self.producer.stack.to_string(),
             source_region: self.producer.region.to_string(),
         }
     }
 
     /// Combines the value of the output `name` with the note that the producer's record has about it.
-    fn on_record(producer: &RecordKey, record: &Record, name: &str, value: Value, patch: bool) -> Self {
+    fn on_record(
+        producer: &RecordKey,
+        record: &Record,
+        name: &ExportName,
+        value: Value,
+        patch: bool,
+    ) -> Self {
         let text = record.output_texts().shift_remove(name);
         let provenance = origins::find(record.origins(), name, &value).cloned();
-        let may_be_stabilizing = record.resources().any(|(_, state)| state.stabilizing().is_some());
+        let may_be_stabilizing = record.resource_states().any(|(_, state)| state.stabilizing().is_some());
         Self { producer: producer.clone(), value, text, provenance, patch, may_be_stabilizing }
     }
 
@@ -79,7 +85,7 @@ impl FoundValue {
         let mut out = Text::default();
         for piece in pieces.pieces() {
             match piece {
-                Piece::Plain(plain) if plain.contains(MASK) => return Err(self.masked(name)),
+                Piece::Plain(plain) if plain.contains(MASK) => return Err(self.masked(&name.into())),
                 Piece::Secret(secret) => {
                     out.push(Piece::Secret(secret.clone().of(None, self.producer.region.as_str())));
                 }
@@ -89,7 +95,7 @@ impl FoundValue {
         Ok(Node::Text(out))
     }
 
-    fn masked(&self, name: &str) -> Error {
+    fn masked(&self, name: &ExportName) -> Error {
         let producer = &self.producer;
         Error::new(
             Code::IntrinsicResolutionRefusalError,
@@ -112,15 +118,15 @@ impl FoundValue {
 pub struct Resolver {
     own: RecordKey,
     dropped: DroppedExports,
-    names: IndexMap<String, State>,
+    names: IndexMap<ExportName, State>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
-    exported: BTreeSet<String>,
+    exported: BTreeSet<ExportName>,
     /// The names that a run of another stack is adding or changing, each with that stack.
-    unpublished: BTreeMap<String, RecordKey>,
+    unpublished: BTreeMap<ExportName, RecordKey>,
     /// The names that the stack exports itself. It cannot import them.
-    own_names: BTreeSet<String>,
+    own_names: BTreeSet<ExportName>,
     /// The names that were found, and are retired.
-    pub retired: BTreeSet<String>,
+    pub retired: BTreeSet<ExportName>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -142,11 +148,11 @@ impl Resolver {
     /// stacks of this run take them away, and another one may export the name (requirement E29).
     pub fn new<'n>(
         own: &RecordKey,
-        names: impl IntoIterator<Item = &'n str>,
+        names: impl IntoIterator<Item = &'n ExportName>,
         index: Option<&Index>,
         dropped: DroppedExports,
     ) -> Self {
-        let hit = |name: &str| {
+        let hit = |name: &ExportName| {
             let entry = index?.lookup(name)?;
             // A stack imports only from other stacks, and only from its own region (requirement E32).
             let served = entry.producer != *own
@@ -190,10 +196,12 @@ impl Resolver {
             if producer != key {
                 continue;
             }
-            let now = record.filter(|record| record.says_exports() && !held.contains(name));
+            let now = record
+                .filter(|record| record.says_exports() && !held.iter().any(|held| held == name.as_str()));
             *state = match now.and_then(|record| Some((record, record.export(name)?))) {
                 Some((record, now)) => {
-                    self.retired.extend(record.retired().into_keys().filter(|retired| retired == name));
+                    self.retired
+                        .extend(record.retired_exports().into_keys().filter(|retired| retired == name));
                     let patch = now != *value;
                     State::Found(FoundValue::on_record(key, record, name, now, patch))
                 }
@@ -204,9 +212,9 @@ impl Resolver {
 
     /// Returns the names to search for in the records of the region. A hit whose producer could not be read
     /// is one of them.
-    pub fn misses(&self) -> Vec<&str> {
+    pub fn misses(&self) -> Vec<&ExportName> {
         let misses = self.names.iter().filter(|(_, state)| matches!(state, State::Hit { .. } | State::Miss));
-        misses.map(|(name, _)| name.as_str()).collect()
+        misses.map(|(name, _)| name).collect()
     }
 
     /// Searches the records for the missing names.
@@ -218,11 +226,11 @@ impl Resolver {
         &mut self,
         records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
     ) -> Result<()> {
-        let misses: BTreeSet<String> = self.misses().into_iter().map(str::to_owned).collect();
+        let misses: BTreeSet<ExportName> = self.misses().into_iter().cloned().collect();
         if misses.is_empty() {
             return Ok(());
         }
-        let mut found: BTreeMap<String, (Rank<'_>, FoundValue)> = BTreeMap::new();
+        let mut found: BTreeMap<ExportName, (Rank<'_>, FoundValue)> = BTreeMap::new();
         for (key, record) in records {
             if key.region != self.own.region {
                 continue;
@@ -270,8 +278,8 @@ impl Resolver {
         Ok(())
     }
 
-    fn incomplete(&self, key: &RecordKey, names: &BTreeSet<String>, error: &Error) -> Error {
-        let names = quoted(names.iter().map(String::as_str));
+    fn incomplete(&self, key: &RecordKey, names: &BTreeSet<ExportName>, error: &Error) -> Error {
+        let names = quoted(names.iter());
         let own = &self.own;
         let why = error.message();
         let message = format!("whether {key} exports {names} for {own} cannot be determined: {why}");
@@ -283,23 +291,23 @@ impl Resolver {
             .detail("region", key.region.as_str())
     }
 
-    pub fn found(&self, name: &str) -> Option<&FoundValue> {
+    pub fn found(&self, name: &ExportName) -> Option<&FoundValue> {
         if let State::Found(found) = self.names.get(name)? { Some(found) } else { None }
     }
 
     /// Returns everything that was found, with its name.
-    pub fn all_found(&self) -> impl Iterator<Item = (&str, &FoundValue)> {
-        self.names.keys().filter_map(|name| Some((name.as_str(), self.found(name)?)))
+    pub fn all_found(&self) -> impl Iterator<Item = (&ExportName, &FoundValue)> {
+        self.names.keys().filter_map(|name| Some((name, self.found(name)?)))
     }
 
     /// Returns the names that no record of the region exports. CloudFormation may have them.
-    pub fn absent(&self) -> Vec<&str> {
+    pub fn absent(&self) -> Vec<&ExportName> {
         let absent = self.names.iter().filter(|(_, state)| **state == State::Absent);
-        absent.map(|(name, _)| name.as_str()).collect()
+        absent.map(|(name, _)| name).collect()
     }
 
     /// Returns the error for a name that nothing exports, with the most similar name that is exported.
-    pub fn not_found(&self, name: &str) -> Error {
+    pub fn not_found(&self, name: &ExportName) -> Error {
         let RecordKey { stack, region } = &self.own;
         let message = format!("no stack of {region} exports `{name}`, which {stack} imports");
         let error = Error::new(Code::ExportNotFound, message)
@@ -309,7 +317,7 @@ impl Resolver {
             return error
                 .hint(format!("`{stack}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack"));
         }
-        let gives_up = |(key, given): &&(RecordKey, String)| given == name && key.region == *region;
+        let gives_up = |(key, given): &&(RecordKey, ExportName)| given == name && key.region == *region;
         if let Some((key, _)) = self.dropped.iter().find(gives_up) {
             let message = format!(
                 "{stack} imports `{name}`, which {key} no longer exports once this run has deployed it"
@@ -327,7 +335,7 @@ impl Resolver {
         error.hint(
                 "deploy the stack that exports it first, or in the same execution; `Fn::GetStackOutput` reads from \
                  another region",
-            ).suggest(name, self.exported.iter().map(String::as_str))
+            ).suggest(name, self.exported.iter())
     }
 }
 
@@ -361,17 +369,25 @@ pub fn output(
 pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<FoundValue> {
     if record.is_being_destroyed() {
         let why = "it is being destroyed, or its destroy has failed half way";
-        return Err(output_not_found(source, name, format!("{source} has no output `{name}`: {why}")));
+        return Err(output_not_found(
+            source,
+            &name.into(),
+            format!("{source} has no output `{name}`: {why}"),
+        ));
     }
     let mut outputs = record.outputs();
     let withdrawing = record.withdrawing();
     outputs.retain(|name, _| !withdrawing.contains_key(name));
     if let Some(value) = outputs.shift_remove(name) {
-        return Ok(FoundValue::on_record(source, record, name, value, false));
+        return Ok(FoundValue::on_record(source, record, &name.into(), value, false));
     }
     if withdrawing.contains_key(name) {
         let why = "a run is removing it, or a destroy has failed half way";
-        return Err(output_not_found(source, name, format!("{source} has no output `{name}`: {why}")));
+        return Err(output_not_found(
+            source,
+            &name.into(),
+            format!("{source} has no output `{name}`: {why}"),
+        ));
     }
     Err(no_such_output(source, name, outputs.keys().map(String::as_str)))
 }
@@ -382,13 +398,13 @@ pub fn no_such_output<'n>(
     name: &str,
     names: impl Iterator<Item = &'n str> + Clone,
 ) -> Error {
-    missing_output(source, name, ": it has", names)
+    missing_output(source, &name.into(), ": it has", names)
 }
 
 /// Returns the error for a missing output. In its message, `lead_in` stands before the list of `names`.
 pub(super) fn missing_output<'n>(
     source: &RecordKey,
-    name: &str,
+    name: &ExportName,
     lead_in: &str,
     names: impl Iterator<Item = &'n str> + Clone,
 ) -> Error {
@@ -398,7 +414,7 @@ pub(super) fn missing_output<'n>(
     error.suggest(name, names)
 }
 
-fn output_not_found(source: &RecordKey, name: &str, message: String) -> Error {
+fn output_not_found(source: &RecordKey, name: &ExportName, message: String) -> Error {
     Error::new(Code::OutputNotFound, message)
         .detail("stack", source.stack.as_str())
         .detail("region", source.region.as_str())
@@ -407,7 +423,7 @@ fn output_not_found(source: &RecordKey, name: &str, message: String) -> Error {
 
 /// Returns the error for an `Fn::GetStackOutput` of a stack that has no record and that CloudFormation does not have.
 pub fn no_such_stack(source: &RecordKey, name: &str) -> Error {
-    output_not_found(source, name, format!("there is no stack {source} to read output `{name}` of"))
+    output_not_found(source, &name.into(), format!("there is no stack {source} to read output `{name}` of"))
         .hint("deploy that stack first, or in the same execution")
 }
 
@@ -426,13 +442,17 @@ mod tests {
     fn index(entries: &[(&str, &str, Value)]) -> Index {
         let mut index = Index::new(&key("C").region);
         for (name, stack, value) in entries {
-            index.patch(name, &IndexEntry { value: value.clone(), producer: key(stack), etag: None });
+            index.patch(
+                &(*name).into(),
+                &IndexEntry { value: value.clone(), producer: key(stack), etag: None },
+            );
         }
         index
     }
 
     fn resolver(names: &[&str], index: &Index) -> Resolver {
-        Resolver::new(&key("C"), names.iter().copied(), Some(index), DroppedExports::new())
+        let names: Vec<ExportName> = names.iter().copied().map(ExportName::from).collect();
+        Resolver::new(&key("C"), &names, Some(index), DroppedExports::new())
     }
 
     #[test]
@@ -444,14 +464,14 @@ mod tests {
             let mut resolver = resolver(&["X"], &index(&[("X", "A", json!("v"))]));
             resolver.verify(&key("A"), Some(&old));
             scan(&mut resolver, known).unwrap();
-            assert_eq!(resolver.found("X").unwrap().producer, key(owner));
+            assert_eq!(resolver.found(&"X".into()).unwrap().producer, key(owner));
 
             let extracts: Vec<_> =
                 known.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
             let mut index =
                 Index::rebuild(&key("A").region, extracts.iter().map(|(key, extract)| (*key, extract, None)));
             index.update(&[(&key("A"), Some(&extracts[0].1))]);
-            assert_eq!(index.lookup("X").unwrap().producer, key(owner));
+            assert_eq!(index.lookup(&"X".into()).unwrap().producer, key(owner));
         }
     }
 
@@ -475,7 +495,7 @@ mod tests {
         assert!(resolver.misses().is_empty() && resolver.producers().is_empty());
         assert_eq!(resolver.all_found().filter(|(_, found)| found.patch).count(), 0);
         assert_eq!(
-            resolver.found("Z").unwrap().import("Z"),
+            resolver.found(&"Z".into()).unwrap().import(&"Z".into()),
             Import { export_name: "Z".into(), source_stack: "Q".into(), source_region: "us-east-1".into() }
         );
     }
@@ -486,12 +506,12 @@ mod tests {
         // If the index has an old value, that of the record counts, and the index is corrected.
         let mut stale = resolver(&["X"], &old);
         stale.verify(&key("P"), Some(&producer("P", &["X"])));
-        let found = stale.found("X").unwrap();
+        let found = stale.found(&"X".into()).unwrap();
         assert_eq!((&found.value, found.patch), (&json!("value-of-X"), true));
 
         // If the producer is gone, lacks the export or is withdrawing it, another stack may export the name.
         let mut withdrawing = producer("P", &["X"]);
-        withdraw(&mut withdrawing, ["X"]);
+        withdraw(&mut withdrawing, [&"X".into()]);
         for now in [None, Some(producer("P", &["Y"])), Some(withdrawing)] {
             let mut resolver = resolver(&["X"], &old);
             resolver.verify(&key("P"), now.as_ref());
@@ -500,10 +520,10 @@ mod tests {
             records.extend(now.map(|now| (key("P"), now)));
             let mut elsewhere = resolver.clone();
             scan(&mut elsewhere, &records).unwrap();
-            let found = elsewhere.found("X").unwrap();
+            let found = elsewhere.found(&"X".into()).unwrap();
             assert_eq!((&found.producer, found.patch), (&key("Q"), true));
             scan(&mut resolver, &records[1..]).unwrap();
-            assert_eq!((resolver.found("X"), resolver.absent()), (None, vec!["X"]));
+            assert_eq!((resolver.found(&"X".into()), resolver.absent()), (None, vec![&"X".into()]));
         }
     }
 
@@ -517,9 +537,9 @@ mod tests {
             resolver.verify(&key("Stg"), Some(&v8));
             let mut alone = resolver.clone();
             scan(&mut resolver, &[(key("Stg"), v8.clone()), (key("Zod"), exported.clone())]).unwrap();
-            assert_eq!(resolver.found("VpcId").unwrap().value, "exported");
+            assert_eq!(resolver.found(&"VpcId".into()).unwrap().value, "exported");
             scan(&mut alone, &[(key("Stg"), v8.clone())]).unwrap();
-            assert_eq!(alone.found("VpcId").unwrap().value, "plain");
+            assert_eq!(alone.found(&"VpcId".into()).unwrap().value, "plain");
         }
         // From version 9 on, an output that is not exported cannot be imported.
         let mut resolver = resolver(&["VpcId"], &index(&[]));
@@ -530,18 +550,18 @@ mod tests {
     #[test]
     fn e29_an_export_that_moves_within_the_run_is_its_new_owners() {
         let index = index(&[("X", "P1", json!("value-of-X"))]);
-        let dropped: DroppedExports = [(key("P1"), "X".to_owned())].into();
-        let mut resolver = Resolver::new(&key("C"), ["X"], Some(&index), dropped);
+        let dropped: DroppedExports = [(key("P1"), "X".into())].into();
+        let mut resolver = Resolver::new(&key("C"), [&"X".into()], Some(&index), dropped);
         assert!(resolver.producers().is_empty());
         scan(&mut resolver, &[(key("P1"), producer("P1", &["X"])), (key("P2"), producer("P2", &["X"]))])
             .unwrap();
-        assert_eq!(resolver.found("X").unwrap().producer, key("P2"));
+        assert_eq!(resolver.found(&"X".into()).unwrap().producer, key("P2"));
     }
 
     #[test]
     fn e29_an_export_that_the_run_takes_away_and_nobody_provides_is_told() {
-        let dropped: DroppedExports = [(key("P1"), "X".to_owned())].into();
-        let mut resolver = Resolver::new(&key("C"), ["X"], None, dropped);
+        let dropped: DroppedExports = [(key("P1"), "X".into())].into();
+        let mut resolver = Resolver::new(&key("C"), [&"X".into()], None, dropped);
         scan(&mut resolver, &[(key("P1"), producer("P1", &["X"]))]).unwrap();
         let error = resolver.not_found(resolver.absent()[0]);
         assert_eq!(error.code(), Code::ExportNotFound);
@@ -560,7 +580,7 @@ mod tests {
             let mut by_scan = resolver(&["X"], &index(&[]));
             scan(&mut by_scan, &[(key("P"), falsy.clone())]).unwrap();
             let read = output(&key("C"), &key("P"), "X", Some(&falsy)).unwrap().unwrap();
-            for found in [by_index.found("X").unwrap(), by_scan.found("X").unwrap(), &read] {
+            for found in [by_index.found(&"X".into()).unwrap(), by_scan.found(&"X".into()).unwrap(), &read] {
                 assert_eq!(found.value, value);
             }
         }
@@ -582,7 +602,7 @@ mod tests {
         let mut resolver = resolver(&["X"], &own);
         assert_eq!(resolver.misses(), ["X"]);
         scan(&mut resolver, &[(key("C"), producer("C", &["X"]))]).unwrap();
-        assert!(resolver.not_found("X").hint_text().unwrap().contains("exports it itself"));
+        assert!(resolver.not_found(&"X".into()).hint_text().unwrap().contains("exports it itself"));
     }
 
     #[test]
@@ -605,12 +625,16 @@ mod tests {
     fn what_is_not_found_is_told_with_the_nearest_name() {
         let mut resolver = resolver(&["Net-VpcID", "Queue"], &index(&[]));
         scan(&mut resolver, &[(key("P"), producer("P", &["Net-VpcId"]))]).unwrap();
-        let error = resolver.not_found("Net-VpcID");
+        let error = resolver.not_found(&"Net-VpcID".into());
         assert_eq!(error.code(), Code::ExportNotFound);
         assert_eq!(error.message(), "no stack of us-east-1 exports `Net-VpcID`, which C imports");
         assert_eq!(error.hint_text(), Some("did you mean `Net-VpcId`?"));
         assert!(
-            resolver.not_found("Queue").hint_text().unwrap().contains("deploy the stack that exports it")
+            resolver
+                .not_found(&"Queue".into())
+                .hint_text()
+                .unwrap()
+                .contains("deploy the stack that exports it")
         );
     }
 

@@ -13,7 +13,7 @@ use super::exports::{Why, Withdrawal};
 use super::extract::RecordReferences;
 use super::{abridged, quoted};
 use crate::error::{Code, Error, Kind, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::state::CfnImport;
 use crate::state::lock::{Lock, SKEW};
 use crate::timestamp::Timestamp;
@@ -26,7 +26,7 @@ pub(super) const NAMED: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Consumer {
     pub key: RecordKey,
-    pub export: String,
+    pub export: ExportName,
 }
 
 /// The result of a scan.
@@ -48,14 +48,14 @@ pub struct Scan {
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names the record that cannot be read (requirement E21).
 pub fn consumers<'r>(
     producer: &RecordKey,
-    exports: Option<&[String]>,
+    exports: Option<&[ExportName]>,
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Scan> {
     let mut consumers = BTreeSet::new();
     let mut cannot_say = Vec::new();
 
     // An import from CloudFormation does not name its source stack. It is found by the name of the export.
-    let mut exported: BTreeSet<String> = exports.into_iter().flatten().cloned().collect();
+    let mut exported: BTreeSet<ExportName> = exports.into_iter().flatten().cloned().collect();
     let mut cloudformation_imports: Vec<(&RecordKey, &CfnImport)> = Vec::new();
 
     for (key, record) in records {
@@ -80,8 +80,8 @@ pub fn consumers<'r>(
                 continue;
             }
 
-            for name in exports.unwrap_or(std::slice::from_ref(&import.export_name)) {
-                if *name == import.export_name || is_redacted(&import.export_name) {
+            for name in exports.unwrap_or(std::slice::from_ref(import.export())) {
+                if *name == import.export_name || is_redacted(import.export()) {
                     consumers.insert(Consumer { key: key.clone(), export: name.clone() });
                 }
             }
@@ -91,9 +91,9 @@ pub fn consumers<'r>(
 
     for (key, import) in cloudformation_imports {
         if import.source_region.eq_ignore_ascii_case(producer.region.as_str())
-            && exported.contains(&import.export_name)
+            && exported.contains(import.export())
         {
-            consumers.insert(Consumer { key: key.clone(), export: import.export_name.clone() });
+            consumers.insert(Consumer { key: key.clone(), export: import.export_name.clone().into() });
         }
     }
 
@@ -115,7 +115,7 @@ impl Scan {
     }
 
     /// Returns the exports that consumers `inside` the run import.
-    pub fn exports_within(&self, inside: impl Fn(&Consumer) -> bool) -> BTreeSet<String> {
+    pub fn exports_within(&self, inside: impl Fn(&Consumer) -> bool) -> BTreeSet<ExportName> {
         self.consumers
             .iter()
             .filter(|consumer| inside(consumer))
@@ -129,8 +129,8 @@ impl Scan {
     }
 
     /// Groups the exports by the stack that imports them.
-    pub(super) fn by_consumer(&self) -> IndexMap<&RecordKey, Vec<&str>> {
-        let mut map: IndexMap<&RecordKey, Vec<&str>> = IndexMap::new();
+    pub(super) fn by_consumer(&self) -> IndexMap<&RecordKey, Vec<&ExportName>> {
+        let mut map: IndexMap<&RecordKey, Vec<&ExportName>> = IndexMap::new();
         for consumer in &self.consumers {
             map.entry(&consumer.key).or_default().push(&consumer.export);
         }
@@ -386,7 +386,9 @@ mod tests {
     ) -> Result<Scan> {
         let records: Vec<_> =
             records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
-        consumers(producer, exports, records.iter().map(|(key, record)| (*key, Ok(record))))
+        let exports: Option<Vec<ExportName>> =
+            exports.map(|names| names.iter().map(|name| name.as_str().into()).collect());
+        consumers(producer, exports.as_deref(), records.iter().map(|(key, record)| (*key, Ok(record))))
     }
 
     fn told(scan: &Scan) -> String {
@@ -583,7 +585,7 @@ mod tests {
             [(key("In"), consumer("In", &[("X", "P")])), (key("Out"), consumer("Out", &[("X", "P")]))];
         let scan = scanned(&key("P"), None, &records).unwrap();
         let inside = |consumer: &Consumer| consumer.key == key("In");
-        assert_eq!(scan.exports_within(inside), ["X".to_owned()].into());
+        assert_eq!(scan.exports_within(inside), ["X".into()].into());
         assert_eq!(told(&scan.without(inside)), "Out<X");
     }
 

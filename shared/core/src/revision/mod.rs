@@ -15,15 +15,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub use self::source::{RevisionSource, is_lacking, is_obsolete};
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::{StackDescription, TEMPLATE_FILE};
 use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::format::{self, Format};
 use crate::input::options::is_default;
-use crate::name::RoleArn;
+use crate::name::{LogicalId, RoleArn};
 use crate::resource_types::facts;
-use crate::state::tree::{NESTED, id};
+use crate::state::tree::NESTED;
 use crate::state::{AppMembership, ProxySettings};
 use crate::template::parse_document;
 
@@ -34,7 +35,7 @@ use crate::template::parse_document;
 pub struct Revision {
     /// The templates by their paths, not evaluated. They name each asset by its place and its hash.
     #[serde_with(skip_apply)]
-    pub templates: BTreeMap<String, Value>,
+    pub templates: BTreeMap<StackPath, Value>,
     /// The values of the parameters of the root, in stored form.
     pub parameters: Map<String, Value>,
     /// The storage to which the assets were redirected.
@@ -85,7 +86,7 @@ impl Revision {
     }
 
     /// Whether a template of an assembly is the one that the revision has at a path.
-    pub fn has_template(&self, path: &str, body: &[u8]) -> bool {
+    pub fn has_template(&self, path: &StackPath, body: &[u8]) -> bool {
         parse_document(body).map(Value::from).is_ok_and(|mut template| {
             remove_file_names(&mut template);
             self.templates.get(path) == Some(&template)
@@ -93,12 +94,12 @@ impl Revision {
     }
 
     /// Returns the construct paths of the resources by their ids.
-    pub fn construct_paths(&self) -> BTreeMap<String, String> {
+    pub fn construct_paths(&self) -> BTreeMap<ResourceAddress, String> {
         let mut paths = BTreeMap::new();
         for (nested, template) in &self.templates {
             for (own, resource) in template["Resources"].as_object().into_iter().flatten() {
                 paths.extend(
-                    path_in(&resource["Metadata"]).map(|path| (id(nested, own), shortened(path).to_owned())),
+                    path_in(&resource["Metadata"]).map(|path| (nested.join(own), shortened(path).to_owned())),
                 );
             }
         }
@@ -113,14 +114,14 @@ impl Revision {
             termination_protection: self.termination_protection,
             notification_arns: self.notification_arns.clone(),
             role: self.role.as_ref().map(ToString::to_string),
-            ..self.templates_below("")
+            ..self.templates_below(&StackPath::ROOT)
         }
     }
 
-    fn templates_below(&self, path: &str) -> StackDescription {
+    fn templates_below(&self, path: &StackPath) -> StackDescription {
         let template = self.templates.get(path).cloned().unwrap_or_default();
-        let nested = nested_stacks(&template).filter(|own| self.templates.contains_key(&id(path, own)));
-        let nested = nested.map(|own| (own.to_owned(), self.templates_below(&id(path, own)))).collect();
+        let nested = nested_stacks(&template).filter(|own| self.templates.contains_key(&path.child(own)));
+        let nested = nested.map(|own| (own.to_owned(), self.templates_below(&path.child(own)))).collect();
         StackDescription { template, nested, ..StackDescription::default() }
     }
 }

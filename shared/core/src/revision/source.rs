@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Revision, nested_stacks};
+use crate::address::StackPath;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::format;
@@ -10,7 +11,6 @@ use crate::name::RecordKey;
 use crate::safeguard::Safeguard;
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::{key_of, parts};
 use crate::template::parse_document;
 
 /// Where the revision of a stack is. Whoever needs it fetches the [`places`](Self::places), and passes them to
@@ -30,7 +30,7 @@ enum Kind {
     /// and a template beside each record.
     KeptTemplates {
         settings: Box<Revision>,
-        paths: Vec<String>,
+        paths: Vec<StackPath>,
         /// Whether the record names a revision that no longer belongs to it.
         is_changed: bool,
     },
@@ -45,7 +45,7 @@ impl RevisionSource {
     pub fn of<'r>(
         key: &RecordKey,
         prefix: &str,
-        records: impl IntoIterator<Item = (&'r str, &'r Record)>,
+        records: impl IntoIterator<Item = (&'r StackPath, &'r Record)>,
     ) -> Self {
         Self { key: key.clone(), prefix: prefix.to_owned(), kind: Kind::of(&records.into_iter().collect()) }
     }
@@ -83,9 +83,9 @@ impl RevisionSource {
                 let mut revision = (**settings).clone();
                 // Parents come first. A nested stack that only waits for its delete needs no template.
                 for path in paths {
-                    let (parent, logical_id) = parts(path);
+                    let (parent, logical_id) = path.address().parts();
                     let has_it = |parent| nested_stacks(parent).any(|own| own == logical_id);
-                    if !path.is_empty() && !revision.templates.get(parent).is_some_and(has_it) {
+                    if !path.is_root() && !revision.templates.get(&parent).is_some_and(has_it) {
                         continue;
                     }
                     let kept = objects.get(&self.kept_template(path));
@@ -104,8 +104,8 @@ impl RevisionSource {
         }
     }
 
-    fn kept_template(&self, path: &str) -> String {
-        key_of(&self.key, path).kept_template(&self.prefix)
+    fn kept_template(&self, path: &StackPath) -> String {
+        path.record_key(&self.key).kept_template(&self.prefix)
     }
 
     fn none(&self, why: &str) -> Error {
@@ -120,8 +120,8 @@ impl RevisionSource {
 }
 
 impl Kind {
-    fn of(records: &BTreeMap<&str, &Record>) -> Self {
-        let Some(root) = records.get("") else { return Self::Nowhere("it is not deployed") };
+    fn of(records: &BTreeMap<&StackPath, &Record>) -> Self {
+        let Some(root) = records.get(StackPath::root()) else { return Self::Nowhere("it is not deployed") };
         let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
             return Self::Nowhere(OF_ANOTHER_TOOL);
         };
@@ -172,5 +172,6 @@ pub fn is_obsolete(records: &StackRecords, prefix: &str, place: &str) -> bool {
     }
     let mut attempts =
         records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
-    place != records.key_of("").revision(prefix, &digest) && attempts.all(|attempt| attempt != place)
+    place != records.key_of(&StackPath::ROOT).revision(prefix, &digest)
+        && attempts.all(|attempt| attempt != place)
 }

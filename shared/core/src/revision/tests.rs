@@ -6,7 +6,6 @@ use crate::error::{Code, Result};
 use crate::name::RecordKey;
 use crate::state::conversion::convert;
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::key_of;
 use crate::state::{Deploy, Record, ResourceState};
 
 fn key() -> RecordKey {
@@ -23,7 +22,7 @@ fn revision() -> Revision {
         ),
     ];
     Revision {
-        templates: templates.map(|(path, template)| (path.to_owned(), template)).into(),
+        templates: templates.map(|(path, template)| (path.into(), template)).into(),
         notification_arns: vec!["arn:topic".into()],
         role: "arn:aws:iam::123456789012:role/team".parse().ok(),
         ..Revision::default()
@@ -33,7 +32,7 @@ fn revision() -> Revision {
 /// The objects of one stack in the state bucket.
 #[derive(Clone, Default)]
 struct Bucket {
-    records: BTreeMap<String, Record>,
+    records: BTreeMap<StackPath, Record>,
     objects: BTreeMap<String, Vec<u8>>,
 }
 
@@ -42,8 +41,10 @@ impl Bucket {
     fn of_earlier_version() -> Self {
         let mut bucket = Self::default();
         bucket.change(|records| {
-            records.record.put_resource("Child", ResourceState::new(NESTED, "arn:child"));
-            records.record.put_resource("Child~Q", ResourceState::new("AWS::SQS::Queue", "https://q"));
+            records.record.put_resource(&"Child".into(), ResourceState::new(NESTED, "arn:child"));
+            records
+                .record
+                .put_resource(&"Child~Q".into(), ResourceState::new("AWS::SQS::Queue", "https://q"));
             let role = revision().role;
             records.record.set_deploy(&Deploy { deployed: true, role, ..Deploy::default() });
         });
@@ -63,7 +64,7 @@ impl Bucket {
     fn keep_templates(&mut self) {
         for (path, template) in revision().templates {
             self.objects
-                .insert(key_of(&key(), &path).kept_template("cdkd"), template.to_string().into_bytes());
+                .insert(path.record_key(&key()).kept_template("cdkd"), template.to_string().into_bytes());
         }
     }
 
@@ -74,7 +75,7 @@ impl Bucket {
         for write in records.writes(false) {
             records.wrote(&write.path, write.record);
         }
-        let reread = |(path, record): (&String, &Record)| {
+        let reread = |(path, record): (&StackPath, &Record)| {
             (path.clone(), Record::parse(&record.to_bytes(), &key()).unwrap())
         };
         self.records = records.all_stored().iter().map(reread).collect();
@@ -86,12 +87,12 @@ impl Bucket {
         let mut document = self.records[path].content();
         change(&mut document);
         let record = Record::parse_other(document.to_string().as_bytes(), &key()).unwrap();
-        self.records.insert(path.to_owned(), record);
+        self.records.insert(path.into(), record);
         self
     }
 
     fn read(&self) -> Result<Revision> {
-        let records = self.records.iter().map(|(path, record)| (path.as_str(), record));
+        let records = self.records.iter().map(|(path, record)| (path, record));
         let source = RevisionSource::of(&key(), "cdkd", records);
         let mut objects = self.objects.clone();
         objects.retain(|place, _| source.places().contains(place));
@@ -108,8 +109,8 @@ fn e50_a_revision_stays_in_force_whatever_cdkd_does_to_the_record() {
     let mut bucket = Bucket::deployed();
     assert_eq!(bucket.objects.len(), 1, "the kept templates are gone");
     bucket.change(|records| {
-        records.record.remove_resource("Child~Q");
-        records.record.put_resource("Later", ResourceState::new(NESTED, "arn:later"));
+        records.record.remove_resource(&"Child~Q".into());
+        records.record.put_resource(&"Later".into(), ResourceState::new(NESTED, "arn:later"));
     });
     assert_eq!(bucket.records.len(), 3);
     assert_eq!(bucket.read().unwrap().encode(), revision().encode());
@@ -135,8 +136,9 @@ fn e50_a_revision_does_not_belong_to_a_record_that_another_tool_has_changed() {
             Bucket::deployed().overwrite(path, |document| *document.pointer_mut(pointer).unwrap() = value);
         assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
         // A deploy that fails does not tie them together again.
-        let records = bucket
-            .change(|records| records.record.put_resource("New", ResourceState::new("Custom::Thing", "c")));
+        let records = bucket.change(|records| {
+            records.record.put_resource(&"New".into(), ResourceState::new("Custom::Thing", "c"))
+        });
         assert_eq!(bucket.refusal(), Code::RevisionMismatch, "{pointer}");
         assert!(!is_obsolete(&records, "cdkd", &key().kept_template("cdkd")));
     }
@@ -147,7 +149,7 @@ fn e50_a_stack_that_is_taken_over_has_no_revision() {
     for bucket in [Bucket::deployed(), Bucket::of_earlier_version()] {
         let mut adopted = bucket.clone().overwrite("", |record| record["version"] = json!(16));
         let converted = convert(&"123456789012".parse().unwrap(), &key(), &adopted.records[""]).unwrap();
-        adopted.records.insert(String::new(), converted);
+        adopted.records.insert(StackPath::ROOT, converted);
         assert_eq!(adopted.refusal(), Code::StackNotFound);
 
         let mut attempted = bucket.overwrite("", |record| record["deploy"] = Value::Null);
@@ -186,9 +188,9 @@ fn e44_a_stack_does_not_follow_while_a_resource_of_its_revision_is_deleted() {
     let mut record = Record::new(&key());
     let deleted = |record: &Record| crate::run::followers::deleted_resource(record, &revision());
     assert_eq!(deleted(&record).unwrap(), "Child");
-    record.put_resource("Child", ResourceState::new(NESTED, "child"));
+    record.put_resource(&"Child".into(), ResourceState::new(NESTED, "child"));
     assert_eq!(deleted(&record).unwrap(), "Child~Q");
-    record.put_resource("Child~Q", ResourceState::new("AWS::SQS::Queue", "q"));
+    record.put_resource(&"Child~Q".into(), ResourceState::new("AWS::SQS::Queue", "q"));
     assert_eq!(deleted(&record), None);
 }
 
@@ -198,7 +200,7 @@ fn a_repeated_deploy_has_the_same_revision() {
     let files = assembly(&"123456789012".parse().unwrap(), &stacks);
     let template = |name: &str| serde_json::from_slice::<Value>(&files[name]).unwrap();
     let templates = [("", "Web.template.json"), ("Child", "Web.Child.template.json")];
-    let templates = templates.map(|(path, file)| (path.to_owned(), template(file))).into();
+    let templates = templates.map(|(path, file)| (path.into(), template(file))).into();
     assert_eq!(Revision { templates, ..revision() }.encode(), revision().encode());
     let settings = &template("manifest.json")["artifacts"]["Web"]["properties"];
     assert_eq!(settings["notificationArns"], json!(["arn:topic"]));
@@ -211,8 +213,8 @@ fn only_the_named_revision_and_the_attempts_of_existing_stacks_stay() {
     for (place, is_deleted) in [
         (key().revision("cdkd", &revision().encode().digest), false),
         (key().revision("cdkd", &Digest::of(b"earlier")), true),
-        (key_of(&key(), "Child").attempted_template("cdkd"), false),
-        (key_of(&key(), "Retained").attempted_template("cdkd"), true),
+        (StackPath::from("Child").record_key(&key()).attempted_template("cdkd"), false),
+        (StackPath::from("Retained").record_key(&key()).attempted_template("cdkd"), true),
     ] {
         assert_eq!(is_obsolete(&records, "cdkd", &place), is_deleted, "{place}");
     }

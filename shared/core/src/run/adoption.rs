@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::json;
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::plan::identity::described;
 use crate::plan::{Recorded, Step, no_identifier};
 use crate::provider::identifier_of_adopted;
@@ -17,7 +18,6 @@ use crate::resource_types::CFN_JSON;
 use crate::run::documents::adoption::{Readings, Survey, UsedAttribute, Visibility, warning_of_missing};
 use crate::run::plan::Deployment;
 use crate::schema::{self, PropertyPath};
-use crate::state::tree::parts;
 use crate::state::{ProvisionedBy, Record, ResourceState};
 use crate::template::attribute_uses::AttributeUses;
 use crate::template::for_cloudformation::probes::MOST_RESOURCES;
@@ -26,10 +26,10 @@ use crate::value::{Node, Reason};
 
 /// A resource to read.
 pub struct ResourceRead {
-    pub id: String,
+    pub id: ResourceAddress,
     pub state: ResourceState,
     /// The type and the identifier of the resource, or of each of its parts.
-    pub addresses: Vec<(String, String)>,
+    pub addresses: Vec<(ResourceType, PhysicalId)>,
 }
 
 /// The survey of one stack with its nested stacks.
@@ -37,33 +37,34 @@ pub struct StackSurvey<'d> {
     deployment: &'d Deployment,
     adopted: &'d AdoptedStack,
     tree: StackTree<'d>,
-    steps: BTreeMap<&'d str, &'d Step>,
+    steps: BTreeMap<&'d ResourceAddress, &'d Step>,
     /// The resources with their physical ids, and with their models once these are read. It is never stored.
     record: Record,
     pub readings: Readings,
     /// The resources that this invocation has asked for.
-    asked: BTreeSet<String>,
+    asked: BTreeSet<ResourceAddress>,
     /// The resources whose identifiers cannot be determined, although all of their properties are known.
-    unidentified: BTreeSet<&'d str>,
+    unidentified: BTreeSet<&'d ResourceAddress>,
     /// The attributes for which evaluations have asked in vain, with the ids of their resources.
-    unknown: RefCell<BTreeSet<(String, String)>>,
+    unknown: RefCell<BTreeSet<(ResourceAddress, String)>>,
 }
 
-fn pending(id: &str, name: &str) -> Node {
-    Node::Unknown(Reason::Pending { logical_id: id.to_owned(), attribute: Some(name.to_owned()) })
+fn pending(address: &ResourceAddress, name: &str) -> Node {
+    Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: Some(name.to_owned()) })
 }
 
 impl Resources for StackSurvey<'_> {
-    fn reference(&self, id: &str) -> Node {
-        Recorded(&self.record).reference(id)
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        Recorded(&self.record).reference(address)
     }
 
-    fn attribute(&self, id: &str, name: &str) -> Result<Node> {
-        let has_attributes = self.record.view(id).is_some_and(|state| state.stored_attributes().is_some());
-        let known = if has_attributes { Recorded(&self.record).attribute(id, name).ok() } else { None };
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let has_attributes =
+            self.record.view(address).is_some_and(|state| state.stored_attributes().is_some());
+        let known = if has_attributes { Recorded(&self.record).attribute(address, name).ok() } else { None };
         Ok(known.unwrap_or_else(|| {
-            self.unknown.borrow_mut().insert((id.to_owned(), name.to_owned()));
-            pending(id, name)
+            self.unknown.borrow_mut().insert((address.to_owned(), name.to_owned()));
+            pending(address, name)
         }))
     }
 }
@@ -78,11 +79,10 @@ impl<'d> StackSurvey<'d> {
         let mut record = deployment.stack.record.clone();
         let mut steps = BTreeMap::new();
         for step in deployment.planned.plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
-            let mut state =
-                ResourceState::new(&step.type_name, step.identifier.as_deref().unwrap_or_default());
+            let mut state = ResourceState::new(&step.type_name, step.existing_id()?);
             state.set_provisioned_by(ProvisionedBy::Sdk);
             record.put_resource(&step.id, state);
-            steps.insert(step.id.as_str(), step);
+            steps.insert(&step.id, step);
         }
         let tree = deployment.stack.tree()?;
         let asked = BTreeSet::new();
@@ -104,9 +104,9 @@ impl<'d> StackSurvey<'d> {
         ValueSources { resources: self, imports: &self.deployment.planned.plan.imports }
     }
 
-    fn properties(&self, id: &str) -> Node {
+    fn properties(&self, address: &ResourceAddress) -> Node {
         // The plan has evaluated them without an error.
-        self.tree.properties(id, self.known()).unwrap_or_else(|_| Node::literal(&json!({})))
+        self.tree.properties(address, self.known()).unwrap_or_else(|_| Node::literal(&json!({})))
     }
 
     /// Returns the resources to read next, which are none at the end. An identifier may have attributes of other resources. These come
@@ -131,7 +131,7 @@ impl<'d> StackSurvey<'d> {
                 if needed.is_empty() && self.properties(&step.id).unknown().is_none() {
                     self.unidentified.insert(&step.id);
                 }
-                waiting.extend(needed.iter().filter_map(|(id, _)| self.steps.get(id.as_str())));
+                waiting.extend(needed.iter().filter_map(|(id, _)| self.steps.get(&id)));
             }
         }
         self.asked.extend(reads.iter().map(|read| read.id.clone()));
@@ -150,7 +150,7 @@ impl<'d> StackSurvey<'d> {
     }
 
     /// Returns the type and the identifier of a resource, or of each of its parts.
-    fn addresses(&self, step: &Step, properties: &Value) -> Option<Vec<(String, String)>> {
+    fn addresses(&self, step: &Step, properties: &Value) -> Option<Vec<(ResourceType, PhysicalId)>> {
         if step.provisioner.has_parts() {
             let parts = described(&step.type_name, properties).into_iter();
             return parts.map(|part| Some((part.type_name, part.identifier?))).collect();
@@ -161,22 +161,22 @@ impl<'d> StackSurvey<'d> {
             &schema,
             &routing.account,
             &routing.region,
-            step.identifier.as_deref().unwrap_or_default(),
+            step.identifier.as_ref()?,
             properties,
         )?;
         Some(vec![(step.type_name.clone(), identifier)])
     }
 
     /// Notes the models of a resource or of its parts. Those that do not exist are `None`.
-    pub fn note(&mut self, id: &str, models: Vec<Option<Value>>) {
+    pub fn note(&mut self, address: &ResourceAddress, models: Vec<Option<Value>>) {
         let Some(mut models) = models.into_iter().collect::<Option<Vec<_>>>() else {
-            self.readings.missing.insert(id.to_owned());
+            self.readings.missing.insert(address.to_owned());
             return;
         };
-        self.readings.found.insert(id.to_owned());
-        if let (Some(mut state), Some(Value::Object(model))) = (self.record.resource(id), models.pop()) {
+        self.readings.found.insert(address.to_owned());
+        if let (Some(mut state), Some(Value::Object(model))) = (self.record.resource(address), models.pop()) {
             state.set_attributes(model);
-            self.record.put_resource(id, state);
+            self.record.put_resource(address, state);
         }
     }
 
@@ -185,22 +185,22 @@ impl<'d> StackSurvey<'d> {
     /// # Errors
     /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack without room for probes.
     pub fn conclude(&self, survey: &mut Survey) -> Result<()> {
-        for step in self.readings.missing.iter().filter_map(|id| self.steps.get(id.as_str())) {
-            let physical_id = step.identifier.as_deref().unwrap_or_default();
+        for step in self.readings.missing.iter().filter_map(|id| self.steps.get(&id)) {
+            let physical_id = step.existing_id()?;
             survey.warnings.push(warning_of_missing(&self.qualified(&step.id), &step.type_name, physical_id));
         }
-        let ids = self.deployment.planned.plan.applies.iter().map(|step| step.id.as_str());
-        let properties: BTreeMap<&str, Node> = ids.map(|id| (id, self.properties(id))).collect();
+        let ids = self.deployment.planned.plan.applies.iter().map(|step| &step.id);
+        let properties: BTreeMap<&ResourceAddress, Node> = ids.map(|id| (id, self.properties(id))).collect();
         for (path, _) in self.tree.stacks() {
             // They are only evaluated for the attributes that they use.
             let _outputs = self.tree.outputs(path, self.known());
         }
-        let previews: BTreeMap<&str, Value> =
+        let previews: BTreeMap<&ResourceAddress, Value> =
             properties.iter().map(|(id, value)| (*id, value.preview())).collect();
         let unidentified = self.unidentified.iter().filter_map(|id| self.steps.get(id));
         let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
         for (id, name) in self.unknown.take() {
-            let (Some(step), Some(own)) = (self.steps.get(id.as_str()), properties.get(id.as_str())) else {
+            let (Some(step), Some(own)) = (self.steps.get(&id), properties.get(&id)) else {
                 continue;
             };
             if !step.provisioner.is_opaque() && !self.readings.missing.contains(&id) {
@@ -214,9 +214,9 @@ impl<'d> StackSurvey<'d> {
                 continue;
             }
 
-            let (path, _) = parts(&id);
-            let of_stack = survey.attributes.entry(self.adopted.stack_id_at(path).to_owned()).or_default();
-            let stack = self.tree.stack(path)?;
+            let (path, _) = id.parts();
+            let of_stack = survey.attributes.entry(self.adopted.stack_id_at(&path).to_owned()).or_default();
+            let stack = self.tree.stack(&path)?;
             if of_stack.is_empty() && stack.template.resources.len() >= MOST_RESOURCES {
                 errors.push(no_room_for_probes(&stack.key));
             }
@@ -226,19 +226,28 @@ impl<'d> StackSurvey<'d> {
     }
 
     fn no_identifier(&self, step: &Step) -> Error {
-        let physical_id = step.identifier.as_deref().unwrap_or_default();
+        let physical_id = match step.existing_id() {
+            Ok(physical_id) => physical_id,
+            Err(error) => return error,
+        };
         no_identifier(&self.qualified(&step.id), &step.type_name, physical_id).hint(
             "remove it from the stack with `DeletionPolicy: Retain`, or leave the stack with CloudFormation",
         )
     }
 
-    fn qualified(&self, id: &str) -> String {
-        format!("{}.{id}", self.deployment.stack.key().stack)
+    fn qualified(&self, address: &ResourceAddress) -> String {
+        format!("{}.{address}", self.deployment.stack.key().stack)
     }
 
     /// Whether a resource cannot do with a reference in the place of an attribute. `pending` is how previews show the attribute.
-    fn needs_plain_text(&self, id: &str, properties: &Value, pending: &str, is_split: bool) -> bool {
-        let Some(step) = self.steps.get(id) else { return false };
+    fn needs_plain_text(
+        &self,
+        address: &ResourceAddress,
+        properties: &Value,
+        pending: &str,
+        is_split: bool,
+    ) -> bool {
+        let Some(step) = self.steps.get(address) else { return false };
         let has_it = |value: &Value| json::strings(value).any(|text| text.contains(pending));
         if !has_it(properties) {
             return false;
@@ -268,7 +277,12 @@ impl<'d> StackSurvey<'d> {
     }
 
     /// Says how an attribute is to be recorded. `previews` has the properties of all resources.
-    fn describe_use(&self, step: &Step, name: &str, previews: &BTreeMap<&str, Value>) -> UsedAttribute {
+    fn describe_use(
+        &self,
+        step: &Step,
+        name: &str,
+        previews: &BTreeMap<&ResourceAddress, Value>,
+    ) -> UsedAttribute {
         let uses = AttributeUses::find(&self.tree, &step.id, name);
         let shown = pending(&step.id, name).preview();
         let is_needed = previews.iter().any(|(id, properties)| {
@@ -293,7 +307,7 @@ impl<'d> StackSurvey<'d> {
         } else {
             Visibility::IfVisible
         };
-        let (_, logical_id) = parts(&step.id);
+        let (_, logical_id) = step.id.parts();
         UsedAttribute {
             logical_id: logical_id.to_owned(),
             name: name.to_owned(),
@@ -304,7 +318,7 @@ impl<'d> StackSurvey<'d> {
 }
 
 fn remains(step: &Step) -> bool {
-    has_to_remain(&step.type_name, step.identifier.as_deref().unwrap_or_default(), &step.desired)
+    step.identifier.as_ref().is_some_and(|id| has_to_remain(&step.type_name, id, &step.desired))
 }
 
 fn no_room_for_probes(key: &RecordKey) -> Error {

@@ -77,7 +77,9 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
     if deploy.is_staged {
         return Some("its last deploy has not finished watching its alarms".to_owned());
     }
-    if let Some((id, _)) = record.resources().find(|(_, state)| state.is_imported() && is_deleted(state)) {
+    if let Some((id, _)) =
+        record.resource_states().find(|(_, state)| state.is_imported() && is_deleted(state))
+    {
         return Some(format!("`{id}` was imported into it"));
     }
 

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::address::ResourceAddress;
 use crate::assembly::SelectedStack;
 use crate::error::{Error, Result};
-use crate::name::{RecordKey, Region};
+use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind};
 use crate::references::export_state::lock_of;
 use crate::references::extract::RecordReferences;
@@ -14,7 +15,6 @@ use crate::revision::{Revision, required_resources};
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
 use crate::state::OutputRead;
-use crate::state::tree::id;
 use crate::state::{Provenance, Record};
 
 /// For each stack, the other stacks from which it has values on record. A nested stack counts as its root.
@@ -31,7 +31,7 @@ impl Producers {
     ) {
         let records: Vec<_> =
             records.into_iter().filter_map(|(key, record)| Some((key, record.ok()?))).collect();
-        let mut exporters: BTreeMap<(&Region, &str), Vec<RecordKey>> = BTreeMap::new();
+        let mut exporters: BTreeMap<(&Region, &ExportName), Vec<RecordKey>> = BTreeMap::new();
         for (key, record) in records.iter().filter(|(_, record)| record.says_exports) {
             for name in record.exports.keys().chain(&record.withdrawing) {
                 exporters.entry((&key.region, name)).or_default().push((*key).clone());
@@ -54,10 +54,9 @@ impl Producers {
             let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
             // An export may have moved since it was imported, so whoever has its name now counts as a
             // producer too.
-            let names = reads.imports.iter().map(|import| &import.export_name);
-            let names = names.chain(reads.cfn_imports.iter().map(|import| &import.export_name));
-            let owners =
-                names.filter_map(|name| exporters.get(&(&key.region, name.as_str()))).flatten().cloned();
+            let names = reads.imports.iter().map(|import| import.export());
+            let names = names.chain(reads.cfn_imports.iter().map(|import| import.export()));
+            let owners = names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
             let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
             let root = lock_of(key);
             let read = Edge::of(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
@@ -82,7 +81,7 @@ impl Producers {
 
 /// Returns a resource that a failed destroy or deploy has deleted. Following would create it again, so the stack does not follow.
 /// `record` has the resource states of nested stacks.
-pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<String> {
+pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<ResourceAddress> {
     // A moved resource goes back, and accepted drift is meant to be undone.
     if record.has_unfinished_moves() || record.deploy().is_some_and(|deploy| deploy.has_accepted_changes) {
         return None;
@@ -90,7 +89,7 @@ pub fn deleted_resource(record: &Record, revision: &Revision) -> Option<String> 
     let templates =
         revision.templates.iter().filter(|(path, _)| path.is_empty() || record.view(path).is_some());
     let mut ids =
-        templates.flat_map(|(path, template)| required_resources(template).map(|own| id(path, own)));
+        templates.flat_map(|(path, template)| required_resources(template).map(|own| path.join(own)));
     ids.find(|id| record.view(id).is_none())
 }
 
@@ -115,7 +114,7 @@ impl UnplannedStack {
     pub fn has_left_over_imports(&self) -> bool {
         let wanted = self.reads().exports;
         let listed = self.records().filter_map(|(_, record)| Reads::of(record).ok());
-        listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(&import.export_name))
+        listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(import.export()))
     }
 
     /// Whether the stack holds only the values that the plan imports and reads, and has them from the same stacks.
@@ -129,7 +128,7 @@ impl UnplannedStack {
                 return false;
             }
             part.reads.imports.iter().all(|import| {
-                let name = &import.export_name;
+                let name = import.export();
                 let now = part.reads.holds.get(name).and_then(|values| values.first());
                 let is_current = |held: &Provenance| {
                     now.is_some_and(|now| {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::name::RecordKey;
 use crate::plan::{self, Exposure, Plan, Retained};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
@@ -15,7 +16,7 @@ use crate::references::removed::RemovedResources;
 use crate::run::steps::begin::{Begun, note_deploy};
 use crate::run::steps::resolve::Planned;
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::{self, key_of, parts};
+use crate::state::tree::{self};
 use crate::state::{Change, Record};
 
 impl Planned {
@@ -23,7 +24,7 @@ impl Planned {
     pub fn intent(&self) -> StackIntent {
         let key = &self.plan.key;
         let claims =
-            self.parts.iter().map(|(path, part)| (key_of(key, path), part.difference.claims.clone()));
+            self.parts.iter().map(|(path, part)| (path.record_key(key), part.difference.claims.clone()));
         let difference = self.difference();
         StackIntent {
             key: key.clone(),
@@ -37,14 +38,14 @@ impl Planned {
     /// Writes the intent: what the stack is about to import, to export for the first time, and to take away.
     /// `stack_id` is for a stack that has no id on record.
     pub fn write_intent(&self, records: &mut StackRecords, stack_id: &str) {
-        let stored = records.stored("").is_some();
+        let stored = records.stored(&StackPath::ROOT).is_some();
         records.sync();
         for (path, record) in records.own_mut() {
             let Some(part) = self.parts.get(path) else { continue };
             record_imports(record, &part.reads, Save::Midway);
-            export_state::claim(record, part.difference.claims.iter().map(String::as_str));
+            export_state::claim(record, part.difference.claims.iter());
             let names = part.difference.withdrawn_names();
-            export_state::withdraw(record, names.iter().map(String::as_str));
+            export_state::withdraw(record, names.iter());
         }
         if !stored {
             // This run creates the stack. If nothing comes of it, no record must be left (requirement E28).
@@ -57,7 +58,7 @@ impl Planned {
 /// must exist before any resource is created in them.
 pub fn begin_nested(plan: &Plan, record: &Record) -> Vec<Change> {
     let missing = tree::missing(record, &plan.nested);
-    missing.into_iter().map(|(logical_id, state)| Change::Put { logical_id, state }).collect()
+    missing.into_iter().map(|(address, state)| Change::Put { address, state }).collect()
 }
 
 /// Writes the intent of a destroy: all exports are withdrawn.
@@ -71,14 +72,15 @@ pub fn withdraw_all(records: &mut StackRecords) {
 /// by path.
 pub fn destroy_intent(
     key: &RecordKey,
-    records: &BTreeMap<String, Record>,
+    records: &BTreeMap<StackPath, Record>,
     retained: &Retained<'_>,
 ) -> StackIntent {
     let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
     let exposure = Exposure::of(records.values());
     let mut removed = RemovedResources::default();
-    let mut states = records.values().flat_map(|record| record.resources().chain(record.pending_states()));
+    let mut states =
+        records.values().flat_map(|record| record.resource_states().chain(record.pending_resources()));
     if states.any(|(_, state)| exposure.covers(state)) {
         let record = StackRecords::new(key, records.clone()).record;
         // A destroy that cannot be planned deletes nothing, and says why in its own step.
@@ -91,20 +93,20 @@ pub fn destroy_intent(
 
 /// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before
 /// [`take_back`]. `found` are the records by their paths, as they were before the intent.
-pub fn remove_empty_nested(record: &Record, found: &BTreeMap<String, Record>) -> Vec<Change> {
-    let was_there = |path: &str| {
-        let (parent, logical_id) = parts(path);
-        found.get(parent).is_some_and(|record| record.resource(logical_id).is_some())
+pub fn remove_empty_nested(record: &Record, found: &BTreeMap<StackPath, Record>) -> Vec<Change> {
+    let was_there = |path: &ResourceAddress| {
+        let (parent, logical_id) = path.parts();
+        found.get(&parent).is_some_and(|record| record.resource(&logical_id).is_some())
     };
     let empty = tree::empty_unfinished(record, was_there);
-    empty.into_iter().map(|logical_id| Change::Remove { logical_id }).collect()
+    empty.into_iter().map(|logical_id| Change::Remove { address: logical_id }).collect()
 }
 
 /// Takes the intent back. A run that was refused before its first call leaves the records as it found them
 /// (requirement E28). Returns what has to be done with the record of the root.
 pub fn take_back(
     records: &mut StackRecords,
-    found: &BTreeMap<String, Record>,
+    found: &BTreeMap<StackPath, Record>,
     begun: &Begun,
 ) -> RecordAction {
     let mut record_action = RecordAction::Save;
@@ -112,7 +114,7 @@ pub fn take_back(
         let found = found.get(path);
         export_state::undo(record, found, begun.withdrawn(path));
         let own = record_imports(record, &Reads::default(), Save::Undone { found });
-        if path.is_empty() {
+        if path.is_root() {
             record_action = own;
         }
     }
@@ -137,7 +139,7 @@ mod tests {
                     .iter()
                     .map(|name| Withdrawal { name: (*name).into(), why: Why::NotExported })
                     .collect(),
-                claims: claims.iter().map(|name| (*name).to_owned()).collect(),
+                claims: claims.iter().map(|name| (*name).into()).collect(),
                 ..Difference::default()
             },
             reads: Reads { imports: [import.clone()].into(), ..Reads::default() },
@@ -145,15 +147,15 @@ mod tests {
         };
         Planned {
             removed: RemovedResources::default(),
-            plan: Plan { nested: [("N".to_owned(), "arn:n".to_owned())].into(), ..Plan::new(&key("P")) },
-            parts: [(String::new(), changes(&["X"], &["New"])), ("N".to_owned(), changes(&[], &["Inner"]))]
+            plan: Plan { nested: [("N".into(), "arn:n".into())].into(), ..Plan::new(&key("P")) },
+            parts: [(StackPath::ROOT, changes(&["X"], &["New"])), ("N".into(), changes(&[], &["Inner"]))]
                 .into(),
         }
     }
 
     /// Writes the intent to the stored records, and takes it back.
     fn there_and_back(
-        stored: &BTreeMap<String, Record>,
+        stored: &BTreeMap<StackPath, Record>,
         begun: &Begun,
     ) -> (StackRecords, StackRecords, RecordAction) {
         let planned = planned();
@@ -174,7 +176,7 @@ mod tests {
     fn e28_the_intent_stands_on_record_and_a_refusal_leaves_the_records_as_they_were() {
         let exports = json!({"X": "x", "Y": "y"});
         let before = record("P", json!({"resources": {}, "outputs": exports, "exportNames": ["X", "Y"]}));
-        let stored: BTreeMap<_, _> = [(String::new(), before.clone())].into();
+        let stored: BTreeMap<_, _> = [(StackPath::ROOT, before.clone())].into();
         let begun = Begun::new("e", &StackRecords::new(&key("P"), stored.clone()), "id");
         let (written, mut back, record_action) = there_and_back(&stored, &begun);
         assert_eq!(
@@ -218,7 +220,7 @@ mod tests {
             (&nested, ExportLoss::All),
         ];
         for (records, expected) in table {
-            let records = ["", "N"].map(str::to_owned).into_iter().zip(records.iter().cloned()).collect();
+            let records = ["", "N"].map(Into::into).into_iter().zip(records.iter().cloned()).collect();
             assert_eq!(
                 destroy_intent(&key("P"), &records, &Retained::default()).takes,
                 expected,
@@ -233,7 +235,7 @@ mod tests {
         assert_eq!(intent.claims, [(key("P"), vec!["New".into()]), (key("P~N"), vec!["Inner".into()])]);
         let ExportLoss::Some { lost, changed } = intent.takes else { panic!("a deploy") };
         assert_eq!((lost.len(), changed.len()), (1, 0));
-        let mut records = StackRecords::new(&key("P"), [(String::new(), producer("P", &["X"]))].into());
+        let mut records = StackRecords::new(&key("P"), [(StackPath::ROOT, producer("P", &["X"]))].into());
         withdraw_all(&mut records);
         assert!(records.record.importable().is_empty());
     }

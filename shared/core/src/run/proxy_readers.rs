@@ -1,6 +1,7 @@
 //! Warns of a deploy that takes away what [stacks of CloudFormation read](crate::references::foreign_readers) from a proxy stack.
 
 use super::proxy_stack::is_secret;
+use crate::address::StackPath;
 use crate::error::Result;
 use crate::plan::Plan;
 use crate::references::exports::OutputEntries;
@@ -22,7 +23,7 @@ impl UnplannedStack {
             return Ok(Vec::new());
         }
         let tree = self.tree()?;
-        let root = tree.stack("")?;
+        let root = tree.stack(&StackPath::ROOT)?;
         let references = listing.references(&root.template.output_references(&root.conditions));
         let removed = RemovedResources::of(plan.steps(), &self.record);
         let doubtful = plan.applies.iter().filter(|step| step.may_replace && !step.retains());
@@ -30,9 +31,8 @@ impl UnplannedStack {
 
         let mut warnings = Vec::new();
         for (name, value) in self.record.outputs().iter().filter(|(name, _)| read.contains(*name)) {
-            let named = |resources: &RemovedResources| {
-                resources.named(value, None, references.of(name)).map(str::to_owned)
-            };
+            let named =
+                |resources: &RemovedResources| resources.named(value, None, references.of(name)).cloned();
             let outcome = match listing.entries.get(name) {
                 None => "is removed".to_owned(),
                 Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,

@@ -1,6 +1,7 @@
 //! Plans what a deploy does with the [proxy stack](crate::references::proxy) of a stack.
 
 use crate::error::{Code, Error, Result};
+use crate::name::ExportName;
 use crate::plan::Plan;
 use crate::plan::provenance::fingerprint;
 use crate::references::export_state::{DroppedExports, lock_of};
@@ -36,7 +37,13 @@ impl UnplannedStack {
         // A resource that is created again may get the name that it had. Its export then stays as it is, which CloudFormation allows.
         let dangling = self.dangling_exports();
         difference.changed.retain(|name| !dangling.contains(name));
-        let plan = ProxyPlan::new(on_record, settings, exported.collect(), &difference, &root.listing);
+        let plan = ProxyPlan::new(
+            on_record,
+            settings,
+            exported.map(ExportName::from).collect(),
+            &difference,
+            &root.listing,
+        );
         let entries = planned.parts.values().flat_map(|part| &part.listing.entries);
         let secrets = entries.filter(|(_, entry)| settings.exports && entry.export && is_secret(entry));
         planned.plan.warnings.extend(secrets.map(|(name, _)| {
@@ -51,8 +58,8 @@ impl UnplannedStack {
     }
 
     /// Returns the exports that name resources which somebody has deleted.
-    fn dangling_exports(&self) -> Vec<String> {
-        let states = self.record.resources().chain(self.record.pending_states());
+    fn dangling_exports(&self) -> Vec<ExportName> {
+        let states = self.record.resource_states().chain(self.record.pending_resources());
         let existing = states.map(|(_, state)| fingerprint(state)).collect();
         self.records().flat_map(|(_, record)| origins::dangling(&before(record), &existing)).collect()
     }
@@ -63,7 +70,7 @@ impl Planned {
     pub fn note_arriving_exports(&mut self, dropped: &DroppedExports) {
         let key = &self.plan.key;
         let Some(proxy) = self.plan.proxy.as_mut().filter(|proxy| proxy.settings.exports) else { return };
-        let is_exported = |name: &str| {
+        let is_exported = |name: &ExportName| {
             self.parts.values().any(|part| part.listing.export_names().any(|export| export == name))
         };
         let of_others =

@@ -10,7 +10,6 @@ use crate::references::edges::Extract;
 use crate::resource_types::holds_data;
 use crate::run::plan::StackReason;
 use crate::state::Record;
-use crate::state::tree::parts;
 
 /// The stacks that an app with a name has now, and those of them that a run deploys.
 pub struct Pruning<'p> {
@@ -132,10 +131,12 @@ impl<'p> Pruning<'p> {
 /// the resources with data, or most of the others.
 fn is_renamed(record: &Record, template: &[u8]) -> bool {
     let template: Value = serde_json::from_slice(template).unwrap_or_default();
-    let own: Vec<_> = record.resources().filter(|(id, _)| parts(id).0.is_empty()).collect();
-    let kept: Vec<_> =
-        own.iter().filter(|(id, state)| template["Resources"][id]["Type"] == state.resource_type()).collect();
-    kept.iter().any(|(_, state)| holds_data(state.resource_type())) || 2 * kept.len() > own.len()
+    let own: Vec<_> = record.resource_states().filter(|(id, _)| id.stack().is_empty()).collect();
+    let kept: Vec<_> = own
+        .iter()
+        .filter(|(id, state)| template["Resources"][id.as_str()]["Type"] == state.type_name())
+        .collect();
+    kept.iter().any(|(_, state)| holds_data(state.type_name())) || 2 * kept.len() > own.len()
 }
 
 #[cfg(test)]
@@ -197,7 +198,7 @@ mod tests {
         let resources =
             [("Jobs", "AWS::SQS::Queue"), ("Role", "AWS::IAM::Role"), ("Other", "AWS::IAM::Role")];
         for (id, type_name) in resources {
-            record.put_resource(id, ResourceState::new(type_name, id));
+            record.put_resource(&id.into(), ResourceState::new(type_name, id));
         }
         let with = |kept: &[(&str, &str)]| {
             let resources: Value =

@@ -13,7 +13,7 @@ use crate::run::documents::saved_plan::with_changed_stack;
 use crate::run::plan::StackReason;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::state::Record;
-use crate::state::tree::{NESTED, parts};
+use crate::state::tree::NESTED;
 use crate::template::Template;
 
 /// Refuses to repeat a revision that is no longer the deployed one. It was read before the stack was locked (requirement E45).
@@ -125,12 +125,12 @@ impl UnplannedStack {
         let tree = self.tree()?;
         let deploy = self.record.deploy().unwrap_or_default();
         let is_asked_for = |step: &Step| {
-            let (path, logical_id) = parts(&step.logical_id);
+            let (path, logical_id) = step.address.parts();
             let lists =
                 |template: &Template| forgotten(template).any(|forgotten| forgotten.as_str() == logical_id);
             // If the revision lists the id already, an earlier run has forgotten it, and this is another resource.
-            let is_forgotten = tree.stack(path).is_ok_and(|stack| lists(&stack.template))
-                && !self.deployed.templates.get(path).is_some_and(lists);
+            let is_forgotten = tree.stack(&path).is_ok_and(|stack| lists(&stack.template))
+                && !self.deployed.templates.get(&path).is_some_and(lists);
             // Other values of parameters may make conditions false.
             is_forgotten || !config.parameters.run.is_empty() || config.parameters.ignores_previous
         };
@@ -139,8 +139,8 @@ impl UnplannedStack {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
-                && step.id == step.logical_id
-                && !deploy.left_over.contains(&step.id)
+                && step.id == step.address
+                && !deploy.has_left_over(&step.id)
                 && !stuck.contains(&step.id)
                 && !is_asked_for(step)
         };

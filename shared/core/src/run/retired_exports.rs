@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 use serde_json::Value;
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::plan::{Operation, Plan, Step, is_wanted_in};
 use crate::references::export_state::{self, lock_of};
 use crate::references::extract::digest;
@@ -22,7 +23,6 @@ use crate::references::removed::RemovedResources;
 use crate::references::scan::Consumer;
 use crate::run::steps::resolve::{UnplannedStack, before};
 use crate::schedule::reachable;
-use crate::state::tree::id;
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::StackTree;
 
@@ -31,7 +31,7 @@ use crate::template::StackTree;
 pub struct Candidate {
     key: RecordKey,
     /// The names that its templates import.
-    imports: BTreeSet<String>,
+    imports: BTreeSet<ExportName>,
     /// Whether a delete of it keeps failing. That resource may use any of its earlier imports.
     has_stuck_delete: bool,
     /// The stacks of cdkd that have these exports on record as imports.
@@ -41,7 +41,7 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    pub fn new(key: &RecordKey, imports: impl Iterator<Item = String>) -> Self {
+    pub fn new(key: &RecordKey, imports: impl Iterator<Item = ExportName>) -> Self {
         Self {
             key: key.clone(),
             imports: imports.collect(),
@@ -62,7 +62,7 @@ impl Candidate {
 /// Returns for each stack the exports to retire, each with the stacks that go on importing it.
 ///
 /// A stack that retires an export keeps resources, and with them its earlier imports. So one retirement may call for another.
-pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
+pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
     let mut retired = vec![BTreeMap::new(); stacks.len()];
     // The loop ends, because a round can only add retirements.
     loop {
@@ -75,7 +75,7 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
             })
         };
         let of = |stack: &Candidate| {
-            let mut exports: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            let mut exports: BTreeMap<ExportName, Vec<String>> = BTreeMap::new();
             for consumer in
                 stack.consumers.iter().filter(|consumer| !gives_up(consumer)).chain(&stack.importers)
             {
@@ -92,28 +92,28 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<String, Vec<String>>> {
 }
 
 /// Returns a record as a plan sees it that leaves these exports alone.
-pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n String>) -> Record {
-    export_state::withdraw(&mut record, retired.into_iter().map(String::as_str));
+pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n ExportName>) -> Record {
+    export_state::withdraw(&mut record, retired.into_iter());
     record
 }
 
 /// Takes the resources that retired exports name out of the steps of a clean-up, and returns their ids. All that would be deleted
 /// before or after them stays too: a subnet needs its VPC, and is of no use without its route table.
-pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<String>) -> Vec<String> {
+pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
     let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
-    let mut neighbours: BTreeMap<&str, Vec<&str>> =
-        deletes.iter().filter(removes).map(|step| (&*step.id, Vec::new())).collect();
+    let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
+        deletes.iter().filter(removes).map(|step| (&step.id, Vec::new())).collect();
     for step in deletes.iter().filter(removes) {
         for need in &step.needs {
-            let Some(of_need) = neighbours.get_mut(need.as_str()) else { continue };
+            let Some(of_need) = neighbours.get_mut(&need) else { continue };
             of_need.push(&step.id);
             neighbours.entry(&step.id).or_default().push(need);
         }
     }
     let first =
-        deletes.iter().filter(removes).filter(|step| named.contains(&step.logical_id)).map(|step| &*step.id);
+        deletes.iter().filter(removes).filter(|step| named.contains(&step.address)).map(|step| &step.id);
     let kept = reachable(first, |id| neighbours.get(id).cloned().unwrap_or_default());
-    let kept: Vec<String> = kept.into_iter().map(str::to_owned).collect();
+    let kept: Vec<ResourceAddress> = kept.into_iter().cloned().collect();
     deletes.retain(|step| !kept.contains(&step.id));
     // The remaining steps must not wait for steps that will never run.
     for step in deletes {
@@ -127,26 +127,27 @@ pub fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
     if plan.retired.is_empty() {
         return;
     }
-    let planned: BTreeSet<&String> = plan.steps().map(|step| &step.logical_id).collect();
-    let unplanned = deletes.iter().map(|step| &step.logical_id).filter(|id| !planned.contains(id));
+    let planned: BTreeSet<&ResourceAddress> = plan.steps().map(|step| &step.address).collect();
+    let unplanned = deletes.iter().map(|step| &step.address).filter(|id| !planned.contains(id));
     let named = plan.retired.values().flatten().chain(unplanned).cloned().collect();
     keep(deletes, &named);
 }
 
 impl UnplannedStack {
     fn has_stuck_delete(&self) -> bool {
-        let has_failed = |(_, state): &(&str, &ResourceState)| state.failed_delete().is_some();
-        let is_unwanted = |id: &str| self.tree().is_ok_and(|tree| !is_wanted_in(&tree, id));
+        let has_failed = |(_, state): &(&ResourceAddress, &ResourceState)| state.failed_delete().is_some();
+        let is_unwanted =
+            |address: &ResourceAddress| self.tree().is_ok_and(|tree| !is_wanted_in(&tree, address));
 
-        let has_one = self.record.pending_states().any(|recorded| has_failed(&recorded))
-            || self.record.resources().filter(has_failed).any(|(id, _)| is_unwanted(id));
+        let has_one = self.record.pending_resources().any(|recorded| has_failed(&recorded))
+            || self.record.resource_states().filter(has_failed).any(|(address, _)| is_unwanted(address));
         // A stack that leaves gives such a resource up.
         has_one && !self.reason().leaves()
     }
 
     /// Returns the names that the stack imports only for a resource whose delete keeps failing. Their producers retire them without
     /// being asked to, because they would otherwise fail in each deploy.
-    pub fn imports_of_leftovers(&self) -> BTreeSet<String> {
+    pub fn imports_of_leftovers(&self) -> BTreeSet<ExportName> {
         if !self.has_stuck_delete() {
             return BTreeSet::new();
         }
@@ -154,7 +155,7 @@ impl UnplannedStack {
         let wanted = self.reads().exports;
         let imports =
             self.records().filter_map(|(_, record)| Reads::of(record).ok()).flat_map(|reads| reads.imports);
-        imports.map(|import| import.export_name).filter(|name| !wanted.contains_key(name)).collect()
+        imports.map(|import| import.export().clone()).filter(|name| !wanted.contains_key(name)).collect()
     }
 
     /// Takes what the exports to retire need out of a plan.
@@ -168,7 +169,9 @@ impl UnplannedStack {
         }
         let all = RemovedResources::all(&self.record);
         // A resource that has left is protected in its new stack.
-        let has_left = |id: &str| self.record.departures().iter().any(|(left, _)| left.logical_id == id);
+        let has_left = |address: &ResourceAddress| {
+            self.record.departures().iter().any(|(left, _)| left.address() == address)
+        };
         for (path, record) in self.records() {
             let known = record.origins();
             let record = before(record);
@@ -176,19 +179,21 @@ impl UnplannedStack {
                 let Some(value) = record.export(name) else { continue };
                 let provenance = origins::find(known, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
-                let named =
-                    provenance.into_iter().flat_map(|provenance| all.among(provenance)).map(|(id, _)| id);
+                let named = provenance
+                    .into_iter()
+                    .flat_map(|provenance| all.among(provenance))
+                    .map(|(address, _)| address);
                 // A removed nested stack has to stay too, because the export is stored in its record.
-                let nested = tree.stack(path).is_err().then_some(path);
-                let ids: BTreeSet<String> =
-                    named.filter(|id| !has_left(id)).chain(nested).map(str::to_owned).collect();
+                let nested = tree.stack(path).is_err().then(|| path.address());
+                let ids: BTreeSet<ResourceAddress> =
+                    named.filter(|address| !has_left(address)).cloned().chain(nested).collect();
                 let importers = importers.join(", ");
                 let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
                 let replaced =
-                    plan.applies.iter().filter(is_replaced).find(|step| ids.contains(&step.logical_id));
+                    plan.applies.iter().filter(is_replaced).find(|step| ids.contains(&step.address));
                 let has_output =
                     tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
-                let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.logical_id));
+                let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.address));
                 if let Some(obstacle) = obstacle.or(has_output.then(|| "an output has that name".to_owned()))
                 {
                     let message =
@@ -205,9 +210,9 @@ impl UnplannedStack {
         let kept = keep(&mut plan.deletes, &plan.retired.values().flatten().cloned().collect());
         let to_forget = tree
             .stacks()
-            .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| id(path, own.as_str())));
-        if let Some(id) = to_forget.into_iter().find(|id| kept.contains(id)) {
-            let message = format!("{key} cannot forget `{id}`, because a retired export keeps it");
+            .flat_map(|(path, stack)| forgotten(&stack.template).map(move |own| path.join(own.as_str())));
+        if let Some(address) = to_forget.into_iter().find(|address| kept.contains(address)) {
+            let message = format!("{key} cannot forget `{address}`, because a retired export keeps it");
             return Err(Error::new(Code::StackHasActiveImportsError, message)
                 .hint("deploy the stacks that import it without that import first"));
         }
@@ -231,7 +236,7 @@ impl UnplannedStack {
         for (path, record) in records {
             let record = before(record);
             for (name, value) in record.importable() {
-                let ids = self.named_by(path, &record, &all, &name, &value);
+                let ids = self.named_by(path, &record, &all, ExportName::borrowed(&name), &value);
                 let resources =
                     all.fingerprints(&ids).map(|fingerprint| (fingerprint.clone(), Vec::new())).collect();
                 let provenance = Provenance { resources, ..Provenance::unknown(Some(digest(&value))) };
@@ -244,14 +249,14 @@ impl UnplannedStack {
     /// Returns the ids of the resources that an export of the stack at `path` names, or may name.
     fn named_by(
         &self,
-        path: &str,
+        path: &StackPath,
         record: &Record,
         all: &RemovedResources,
-        name: &str,
+        name: &ExportName,
         value: &Value,
-    ) -> BTreeSet<String> {
-        let mut ids = self.record.retired().remove(name).unwrap_or_default();
-        ids.extend(all.found_in(value).map(str::to_owned));
+    ) -> BTreeSet<ResourceAddress> {
+        let mut ids = self.record.retired_exports().remove(name).unwrap_or_default();
+        ids.extend(all.found_in(value).cloned());
         let outputs = record.outputs();
         let Some(deployed) = self.deployed.templates.get(path) else {
             return ids;
@@ -264,17 +269,17 @@ impl UnplannedStack {
                 .output_references(&conditions)
                 .into_iter()
                 .filter(|(key, _)| outputs.get(*key) == Some(value));
-            ids.extend(twins.flat_map(|(_, named)| named).map(|logical_id| id(path, logical_id)));
+            ids.extend(twins.flat_map(|(_, named)| named).map(|logical_id| path.join(logical_id)));
         }
         ids
     }
 
     /// Refuses imports of retired exports that are not on record.
     pub(crate) fn check_retired_imports(&self, imported: &Imported) -> Result<()> {
-        let is_known = |name: &str| {
+        let is_known = |name: &ExportName| {
             self.records().filter_map(|(_, record)| Reads::of(record).ok()).any(|reads| {
-                reads.imports.iter().any(|import| import.export_name == name)
-                    || reads.cfn_imports.iter().any(|import| import.export_name == name)
+                reads.imports.iter().any(|import| import.export() == name)
+                    || reads.cfn_imports.iter().any(|import| import.export() == name)
             })
         };
         let new =
@@ -307,7 +312,7 @@ mod tests {
             ),
             ..Candidate::new(&key(name), std::iter::empty())
         };
-        let retired = |stacks: &[Candidate]| -> Vec<String> {
+        let retired = |stacks: &[Candidate]| -> Vec<ExportName> {
             decide(stacks).into_iter().flat_map(BTreeMap::into_keys).collect()
         };
         let chain =

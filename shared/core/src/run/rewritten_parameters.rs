@@ -79,6 +79,7 @@ fn original_value(name: &str, recorded: &Value, deployed: &Revision, template: &
 
 #[cfg(test)]
 mod tests {
+    use crate::address::StackPath;
     use serde_json::json;
 
     use super::*;
@@ -90,7 +91,7 @@ mod tests {
         let healed = |in_revision: &Value, app: &Value| {
             let mut deployed = Revision::default();
             deployed.parameters.insert("Stage".to_owned(), in_revision.clone());
-            deployed.templates.insert(String::new(), template("IsProd", in_revision));
+            deployed.templates.insert(StackPath::ROOT, template("IsProd", in_revision));
             original_value("Stage", &reference, &deployed, app).map_err(|error| error.code())
         };
 

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
 
+use crate::address::StackPath;
 use crate::error::Result;
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, LogicalId, RecordKey};
 use crate::plan::Plan;
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
-use crate::state::tree::key_of;
 use crate::state::{ProxySettings, Record};
 use crate::template::{
     self, BoundParameters, Lookups, NestedStack, ParameterSources, PseudoParameters, RootStack, StackTree,
@@ -22,9 +22,9 @@ pub struct StackInputs {
     pub key: RecordKey,
     pub config: StackConfig,
     pub template: Template,
-    nested: IndexMap<String, NestedStack>,
+    nested: IndexMap<LogicalId, NestedStack>,
     /// The templates by their paths, byte for byte.
-    documents: IndexMap<String, Vec<u8>>,
+    documents: IndexMap<StackPath, Vec<u8>>,
 }
 
 impl StackInputs {
@@ -32,19 +32,21 @@ impl StackInputs {
     ///
     /// # Errors
     /// Returns the errors of [`Template::parse`].
-    pub fn new(config: StackConfig, documents: IndexMap<String, Vec<u8>>) -> Result<Self> {
+    pub fn new(config: StackConfig, documents: IndexMap<StackPath, Vec<u8>>) -> Result<Self> {
         let key = RecordKey::new(config.stack.clone(), config.region.clone());
         let mut templates = documents
             .iter()
-            .map(|(path, body)| Ok((path.clone(), Template::parse(body, key_of(&key, path).stack.as_str())?)))
+            .map(|(path, body)| {
+                Ok((path.clone(), Template::parse(body, path.record_key(&key).stack.as_str())?))
+            })
             .collect::<Result<IndexMap<_, _>>>()?;
         let template = templates.shift_remove("").unwrap_or_default();
         Ok(Self { key, config, template, nested: nest(templates), documents })
     }
 
     /// Returns the templates by their paths, byte for byte. Parents come before their children.
-    pub fn documents(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.documents.iter().map(|(path, template)| (path.as_str(), template.as_slice()))
+    pub fn documents(&self) -> impl Iterator<Item = (&StackPath, &[u8])> {
+        self.documents.iter().map(|(path, template)| (path, template.as_slice()))
     }
 
     /// Whether a parameter may get its value from the record.
@@ -133,7 +135,7 @@ impl BoundStack {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::open`].
-    pub fn tree(&self, stack_id: impl Fn(&str) -> String) -> Result<StackTree<'_>> {
+    pub fn tree(&self, stack_id: impl Fn(&StackPath) -> String) -> Result<StackTree<'_>> {
         let root = RootStack {
             key: &self.inputs.key,
             template: &self.inputs.template,
@@ -153,7 +155,8 @@ impl BoundStack {
     /// # Errors
     /// Returns `InvalidTemplate` for a template that is no JSON object.
     pub fn revision(&self, proxy: ProxySettings) -> Result<Revision> {
-        let template = |(path, body): (&str, &[u8])| Ok((path.to_owned(), parse_document(body)?.into()));
+        let template =
+            |(path, body): (&StackPath, &[u8])| Ok((path.to_owned(), parse_document(body)?.into()));
         let config = &self.inputs.config;
         Ok(Revision {
             templates: self.inputs.documents().map(template).collect::<Result<_>>()?,

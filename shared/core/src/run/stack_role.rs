@@ -3,6 +3,7 @@
 //! The role of a stack is that of its [revision](crate::revision). A deploy with another role only notes it as an attempt until it
 //! publishes, so that a later run can finish its calls.
 
+use crate::address::StackPath;
 use crate::name::RoleArn;
 use crate::revision::Revision;
 use crate::run::steps::begin::note_deploy;
@@ -36,7 +37,7 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     if before.attempt.as_ref().map_or(&before.role, |attempt| &attempt.role).as_ref() == role {
         return false;
     }
-    let is_stored = records.stored("").is_some();
+    let is_stored = records.stored(&StackPath::ROOT).is_some();
     note_deploy(&mut records.record, is_stored, stack_id);
     let record = &mut records.record;
     let role = role.cloned();
@@ -44,7 +45,9 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     // The first deploy has no role to keep, and a destroy needs its role for what it may leave behind.
     let is_new = !deploy.deployed
         && deploy.revision.is_none()
-        && record.resources().all(|(_, state)| state.resource_type() == NESTED || state.arrival().is_some());
+        && record
+            .resource_states()
+            .all(|(_, state)| state.type_name() == NESTED || state.arrival().is_some());
     if is_new || deploy.role == role || !Safeguard::KeepRoleUntilPublished.is_on() {
         record.set_deploy(&Deploy { role, attempt: None, ..deploy });
     } else {
@@ -71,7 +74,7 @@ mod tests {
         let mut records = StackRecords::new(&RecordKey::parse("Web", "eu-west-1").unwrap(), BTreeMap::new());
         assert!(!note(&mut records, None, "id"));
         assert!(note(&mut records, role("team").as_ref(), "id"));
-        records.record.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "https://q"));
+        records.record.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "https://q"));
         let before = records.record.clone();
         for other in [None, role("wrong")] {
             assert!(note(&mut records, other.as_ref(), "id") && !note(&mut records, other.as_ref(), "id"));

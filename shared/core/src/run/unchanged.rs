@@ -19,7 +19,7 @@ use crate::run::steps::publish::Evaluation;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::{extract, key_of, stabilizing_resources};
+use crate::state::tree::{extract, stabilizing_resources};
 use crate::state::{CURRENT_VERSION, Provenance};
 
 /// The document `unchanged.json`: the summaries and reports of the stacks that skip their steps.
@@ -76,7 +76,7 @@ impl Certainty {
         if holds {
             let rerouted = rerouted_exports(stack);
             for (path, part) in &planned.parts {
-                self.values.insert(key_of(stack.key(), path), &part.certain - &rerouted);
+                self.values.insert(path.record_key(stack.key()), &part.certain - &rerouted);
             }
         }
         self.has_changes |= !(is_certain && is_idle);
@@ -108,9 +108,9 @@ impl Certainty {
     /// comes.
     fn keeps_imports(&self, planned: &Planned) -> bool {
         let imports = &planned.plan.imports;
-        let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name));
-        let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, &read.output));
-        let stays = |(producer, name): (&RecordKey, &String)| {
+        let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name.as_str()));
+        let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, read.output.as_str()));
+        let stays = |(producer, name): (&RecordKey, &str)| {
             !self.stacks.contains(&lock_of(producer))
                 || self.values.get(producer).is_some_and(|names| names.contains(name))
         };
@@ -145,7 +145,7 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
     let is_stable = stabilizing_resources(&stack.record).is_empty();
     let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
-    if has_work || plan.kept.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
+    if has_work || plan.stored_templates.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
         return Ok(None);
     }
     let evaluation =

@@ -6,6 +6,7 @@ mod rate;
 
 pub use rate::{CallRate, backoff, is_throttled};
 
+use crate::address::ResourceAddress;
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::iter;
@@ -17,16 +18,16 @@ use indexmap::IndexSet;
 pub struct Schedule {
     steps: Vec<Step>,
     /// The steps that are done, with the moment at which they became so.
-    done: HashMap<String, usize>,
+    done: HashMap<ResourceAddress, usize>,
     /// The steps whose resources others can use already, also with the moment.
-    usable: HashMap<String, usize>,
+    usable: HashMap<ResourceAddress, usize>,
     /// The number of moments so far. A later one has a larger number.
     moments: usize,
-    running: HashSet<String>,
+    running: HashSet<ResourceAddress>,
     /// The steps that have started, whether they still run or not.
-    started: HashSet<String>,
+    started: HashSet<ResourceAddress>,
     /// The steps that are done and had nothing to do.
-    idle: HashSet<String>,
+    idle: HashSet<ResourceAddress>,
     /// Whether no further step may start.
     stopped: bool,
 }
@@ -35,20 +36,20 @@ pub struct Schedule {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
     /// The steps that have to be done.
-    pub done: Vec<String>,
+    pub done: Vec<ResourceAddress>,
     /// The steps whose resources have to be usable. They may still be running (requirement P30).
-    pub usable: Vec<String>,
+    pub usable: Vec<ResourceAddress>,
 }
 
-impl From<Vec<String>> for Needs {
-    fn from(done: Vec<String>) -> Self {
+impl From<Vec<ResourceAddress>> for Needs {
+    fn from(done: Vec<ResourceAddress>) -> Self {
         Self { done, usable: Vec::new() }
     }
 }
 
 #[derive(Clone, Debug)]
 struct Step {
-    id: String,
+    id: ResourceAddress,
     needs: Needs,
     weight: u64,
 }
@@ -56,32 +57,32 @@ struct Step {
 impl Schedule {
     /// Creates a schedule of steps, each given by its id, what it needs, and its weight. An id that does not
     /// belong to a step counts as done.
-    pub fn new<N: Into<Needs>>(steps: impl IntoIterator<Item = (String, N, u64)>) -> Self {
+    pub fn new<N: Into<Needs>>(steps: impl IntoIterator<Item = (ResourceAddress, N, u64)>) -> Self {
         let steps: Vec<Step> =
             steps.into_iter().map(|(id, needs, weight)| Step { id, needs: needs.into(), weight }).collect();
-        let ids: HashSet<&str> = steps.iter().map(|step| step.id.as_str()).collect();
+        let ids: HashSet<&ResourceAddress> = steps.iter().map(|step| &step.id).collect();
         let done = steps
             .iter()
             .flat_map(|step| step.needs.done.iter().chain(&step.needs.usable))
-            .filter(|need| !ids.contains(need.as_str()))
+            .filter(|need| !ids.contains(need))
             .map(|need| (need.clone(), 0))
             .collect();
         Self { steps, done, ..Self::default() }
     }
 
     /// Returns what a step needs, each with the moment at which it became done or usable, if it has.
-    fn needs<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = (&'s str, Option<usize>)> {
-        let done = step.needs.done.iter().map(|need| (need.as_str(), self.done.get(need).copied()));
+    fn needs<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = (&'s ResourceAddress, Option<usize>)> {
+        let done = step.needs.done.iter().map(|need| (need, self.done.get(need).copied()));
         let usable = step.needs.usable.iter().map(|need| {
             let moments = [&self.usable, &self.done].into_iter().filter_map(|of| of.get(need).copied());
-            (need.as_str(), moments.min())
+            (need, moments.min())
         });
         done.chain(usable)
     }
 
     /// Starts the next step and returns its id. Of the steps that need nothing more, it chooses the one with the
     /// largest weight, and the first of several. The step counts as running until [`finish`](Self::finish).
-    pub fn start(&mut self) -> Option<String> {
+    pub fn start(&mut self) -> Option<ResourceAddress> {
         if self.stopped {
             return None;
         }
@@ -98,54 +99,54 @@ impl Schedule {
     }
 
     /// Notes that a step has ended. `done` says whether the steps that need it may start.
-    pub fn finish(&mut self, id: &str, done: bool) {
-        self.running.remove(id);
+    pub fn finish(&mut self, address: &ResourceAddress, done: bool) {
+        self.running.remove(address);
         if done {
             self.moments += 1;
-            self.done.insert(id.to_owned(), self.moments);
+            self.done.insert(address.to_owned(), self.moments);
         }
     }
 
     /// Notes that others can use the resource of a step from now on.
-    pub fn set_usable(&mut self, id: &str) {
+    pub fn set_usable(&mut self, address: &ResourceAddress) {
         self.moments += 1;
-        self.usable.entry(id.to_owned()).or_insert(self.moments);
+        self.usable.entry(address.to_owned()).or_insert(self.moments);
     }
 
     /// Puts a running step back, because it has started too early. It starts again once everything that it
     /// needs is done.
-    pub fn put_back(&mut self, id: &str) {
-        self.running.remove(id);
-        self.started.remove(id);
-        for step in self.steps.iter_mut().filter(|step| step.id == id) {
+    pub fn put_back(&mut self, address: &ResourceAddress) {
+        self.running.remove(address);
+        self.started.remove(address);
+        for step in self.steps.iter_mut().filter(|step| step.id == address) {
             step.needs.done.append(&mut step.needs.usable);
         }
     }
 
     /// Notes that a step had nothing to do. [`waited_for`](Self::waited_for) then looks for a reason behind it.
-    pub fn had_nothing_to_do(&mut self, id: &str) {
-        self.idle.insert(id.to_owned());
+    pub fn had_nothing_to_do(&mut self, address: &ResourceAddress) {
+        self.idle.insert(address.to_owned());
     }
 
     /// Returns the step because of which another one did not start earlier: of those that it needs, the one that
     /// became done or usable last. If that one had nothing to do itself, it only passed on what it waited for.
-    pub fn waited_for(&self, id: &str) -> Option<&str> {
-        let last_need = |id: &str| {
-            let step = self.steps.iter().find(|step| step.id == id)?;
+    pub fn waited_for(&self, address: &ResourceAddress) -> Option<&ResourceAddress> {
+        let last_need = |address: &ResourceAddress| {
+            let step = self.steps.iter().find(|step| step.id == address)?;
             let needs = self.needs(step).filter(|(need, _)| self.steps.iter().any(|step| step.id == **need));
             let there = needs.filter_map(|(need, moment)| Some((moment?, need)));
             there.max_by_key(|(moment, _)| *moment).map(|(_, need)| need)
         };
-        let first = last_need(id)?;
-        let mut reasons = iter::successors(Some(first), |id| last_need(id));
-        reasons.find(|id| !self.idle.contains(*id)).or(Some(first))
+        let first = last_need(address)?;
+        let mut reasons = iter::successors(Some(first), |address| last_need(address));
+        reasons.find(|address| !self.idle.contains(*address)).or(Some(first))
     }
 
     /// Returns the steps that have not started, each with those that it still needs.
-    pub fn waiting(&self) -> impl Iterator<Item = (&str, Vec<&str>)> {
+    pub fn waiting(&self) -> impl Iterator<Item = (&ResourceAddress, Vec<&ResourceAddress>)> {
         self.steps.iter().filter(|step| !self.started.contains(&step.id)).map(|step| {
             let needs = self.needs(step).filter(|(_, moment)| moment.is_none());
-            (step.id.as_str(), needs.map(|(need, _)| need).collect())
+            (&step.id, needs.map(|(need, _)| need).collect())
         })
     }
 
@@ -211,7 +212,7 @@ mod tests {
 
     fn schedule(table: &[(&str, &[&str], u64)]) -> Schedule {
         Schedule::new(table.iter().map(|(id, needs, weight)| {
-            ((*id).to_owned(), needs.iter().map(|need| (*need).to_owned()).collect::<Vec<_>>(), *weight)
+            ((*id).into(), needs.iter().map(|need| (*need).into()).collect::<Vec<_>>(), *weight)
         }))
     }
 
@@ -222,13 +223,13 @@ mod tests {
         assert_eq!(schedule.start().as_deref(), Some("b"));
         assert_eq!(schedule.start().as_deref(), Some("a"));
         assert_eq!(schedule.start(), None);
-        schedule.finish("a", true);
+        schedule.finish(&"a".into(), true);
         assert_eq!(schedule.start().as_deref(), Some("c"));
-        schedule.finish("b", true);
+        schedule.finish(&"b".into(), true);
         assert_eq!(schedule.start().as_deref(), Some("d"));
-        schedule.finish("c", true);
+        schedule.finish(&"c".into(), true);
         assert!(!schedule.is_done());
-        schedule.finish("d", true);
+        schedule.finish(&"d".into(), true);
         assert!(schedule.is_done());
     }
 
@@ -249,12 +250,16 @@ mod tests {
         for (needs, done, idle, expected) in table {
             let mut schedule = schedule(&[("a", &[], 1), ("b", &[], 1), ("c", &["a"], 1), ("x", needs, 1)]);
             for id in done.split(' ') {
-                schedule.finish(id, true);
+                schedule.finish(&id.into(), true);
             }
             for id in idle.split_whitespace() {
-                schedule.had_nothing_to_do(id);
+                schedule.had_nothing_to_do(&id.into());
             }
-            assert_eq!(schedule.waited_for("x"), expected, "{needs:?}, {done}, {idle}");
+            assert_eq!(
+                schedule.waited_for(&"x".into()).map(ResourceAddress::as_str),
+                expected,
+                "{needs:?}, {done}, {idle}"
+            );
         }
     }
 
@@ -263,12 +268,14 @@ mod tests {
         let mut schedule = schedule(&[("a", &[], 2), ("b", &[], 1), ("c", &["a", "b"], 1)]);
         assert_eq!(schedule.start().as_deref(), Some("a"));
         let waiting = |schedule: &Schedule| {
-            let states = schedule.waiting().map(|(id, needs)| format!("{id}({})", needs.join(" ")));
+            let states = schedule.waiting().map(|(id, needs)| {
+                format!("{id}({})", needs.into_iter().cloned().collect::<Vec<_>>().join(" "))
+            });
             states.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(waiting(&schedule), "b() c(a b)");
         assert!(schedule.has_ready());
-        schedule.finish("a", true);
+        schedule.finish(&"a".into(), true);
         assert_eq!(waiting(&schedule), "b() c(b)");
         assert_eq!(schedule.start().as_deref(), Some("b"));
         assert!(!schedule.has_ready());
@@ -277,25 +284,25 @@ mod tests {
     #[test]
     fn p30_a_step_starts_once_what_it_needs_is_usable_or_done() {
         let needs = |done: &[&str], usable: &[&str]| {
-            let list = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect();
+            let list = |ids: &[&str]| ids.iter().map(|id| (*id).into()).collect();
             Needs { done: list(done), usable: list(usable) }
         };
         let mut schedule = Schedule::new([
-            ("Balancer".to_owned(), needs(&[], &[]), 3),
-            ("Listener".to_owned(), needs(&[], &["Balancer"]), 2),
-            ("Alarm".to_owned(), needs(&[], &["Balancer"]), 1),
-            ("Record".to_owned(), needs(&["Balancer"], &["Listener"]), 1),
+            ("Balancer".into(), needs(&[], &[]), 3),
+            ("Listener".into(), needs(&[], &["Balancer"]), 2),
+            ("Alarm".into(), needs(&[], &["Balancer"]), 1),
+            ("Record".into(), needs(&["Balancer"], &["Listener"]), 1),
         ]);
         assert_eq!(schedule.start().as_deref(), Some("Balancer"));
         assert_eq!(schedule.start(), None);
-        schedule.set_usable("Balancer");
+        schedule.set_usable(&"Balancer".into());
         assert_eq!(schedule.start().as_deref(), Some("Listener"));
         assert_eq!(schedule.start().as_deref(), Some("Alarm"));
-        assert_eq!(schedule.waited_for("Listener"), Some("Balancer"));
-        schedule.put_back("Alarm");
-        schedule.finish("Listener", true);
+        assert_eq!(schedule.waited_for(&"Listener".into()).map(ResourceAddress::as_str), Some("Balancer"));
+        schedule.put_back(&"Alarm".into());
+        schedule.finish(&"Listener".into(), true);
         assert_eq!(schedule.start(), None, "both need the whole load balancer now");
-        schedule.finish("Balancer", true);
+        schedule.finish(&"Balancer".into(), true);
         assert_eq!(schedule.start().as_deref(), Some("Alarm"));
         assert_eq!(schedule.start().as_deref(), Some("Record"));
     }
@@ -304,7 +311,7 @@ mod tests {
     fn a_failed_step_does_not_start_again_nor_do_those_that_need_it() {
         let mut schedule = schedule(&[("a", &[], 2), ("b", &["a"], 1), ("c", &[], 1)]);
         assert_eq!(schedule.start().as_deref(), Some("a"));
-        schedule.finish("a", false);
+        schedule.finish(&"a".into(), false);
         assert_eq!(schedule.start().as_deref(), Some("c"));
         assert_eq!(schedule.start(), None);
         assert!(!schedule.has_ready() && !schedule.is_done());
@@ -314,7 +321,7 @@ mod tests {
     fn no_step_starts_after_a_stop() {
         let mut schedule = schedule(&[("a", &[], 1), ("b", &["a"], 1), ("c", &[], 1)]);
         assert_eq!(schedule.start().as_deref(), Some("a"));
-        schedule.finish("a", false);
+        schedule.finish(&"a".into(), false);
         schedule.stop();
         assert_eq!(schedule.start(), None);
         assert_eq!(schedule.running(), 0);

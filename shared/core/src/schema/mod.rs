@@ -15,6 +15,7 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::name::ResourceType;
 use crate::resource_types::facts;
 use crate::value::MASK;
 
@@ -77,7 +78,7 @@ impl Handler {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TypeSchema {
     /// `AWS::SQS::Queue`
-    pub type_name: String,
+    pub type_name: ResourceType,
     pub handlers: Vec<Handler>,
     /// Properties whose change replaces the resource.
     pub create_only: Vec<PropertyPath>,
@@ -117,7 +118,7 @@ pub struct TypeSchema {
 /// The first call decompresses the table, which takes some milliseconds.
 pub fn lookup(type_name: &str) -> Option<Cow<'static, TypeSchema>> {
     let Some(entry) = Entry::find(type_name) else {
-        let unknown = || TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() };
+        let unknown = || TypeSchema { type_name: type_name.into(), ..TypeSchema::default() };
         return may_be_registered(type_name).then(unknown).map(Cow::Owned);
     };
     entry.schema().map(Cow::Borrowed)
@@ -221,7 +222,7 @@ impl TypeSchema {
                 == Some("delete_then_create"),
             tagging: Tagging::from_schema(schema),
             name: NameRule::from_schema(&type_name, schema),
-            type_name,
+            type_name: type_name.into(),
             ..Self::default()
         })
     }
@@ -335,7 +336,7 @@ impl TypeSchema {
     pub fn parse_line(line: &str) -> Option<Self> {
         let mut fields = line.split(' ');
         let type_name = fields.next().filter(|name| name.contains("::"))?.to_owned();
-        let mut schema = Self { type_name, ..Self::default() };
+        let mut schema = Self { type_name: type_name.into(), ..Self::default() };
         for field in fields {
             let (key, value) = field.split_once('=').unwrap_or((field, ""));
             match key {

@@ -200,7 +200,7 @@ fn hash(seed: &NameSeed<'_>) -> String {
 
 /// Returns `{stack}-{logicalId}-{hash}`, a name for resources without restrictions.
 pub(super) fn plain_name(seed: &NameSeed<'_>) -> String {
-    format!("{}-{}-{}", seed.stack.as_str().replace('~', "-"), seed.logical_id, hash(seed))
+    format!("{}-{}-{}", seed.stack.flattened(), seed.logical_id, hash(seed))
 }
 
 /// The restrictions that a regular expression in a schema puts on names.

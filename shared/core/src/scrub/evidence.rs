@@ -142,7 +142,7 @@ impl Evidence {
                 .extend(json::strings(&outputs).flat_map(find_all).map(|token| token.text.to_owned()));
             if has_revision && record.is_intact() {
                 self.computed.add_all(&outputs);
-                record.resources().for_each(|(_, state)| self.computed.add_all(state.properties()));
+                record.resource_states().for_each(|(_, state)| self.computed.add_all(state.properties()));
             }
         }
     }
@@ -154,7 +154,8 @@ impl Evidence {
 
     /// Nobody can ask a handler again, so an attribute in use must not be masked.
     fn add_used_attributes(&mut self, record: &Record, templates: &str) {
-        for (id, state) in record.resources().filter(|(_, state)| schema::is_custom(state.resource_type())) {
+        for (id, state) in record.resource_states().filter(|(_, state)| schema::is_custom(state.type_name()))
+        {
             for (name, value) in state.attributes() {
                 if templates.contains(&format!("{},\"{name}", json!(id)))
                     || templates.contains(&format!("{id}.{name}"))
@@ -171,12 +172,12 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
     for arn in state.stored_attributes().into_iter().flat_map(json::strings).filter(|text| is_arn(text)) {
         texts.add(arn);
     }
-    if schema::is_custom(state.resource_type()) {
+    if schema::is_custom(state.type_name()) {
         return;
     }
 
-    texts.add(state.physical_id());
-    let Some(schema) = schema::lookup(state.resource_type()) else { return };
+    texts.add(state.id());
+    let Some(schema) = schema::lookup(state.type_name()) else { return };
     if !state.lifted().secrets().is_empty() {
         return;
     }
@@ -189,9 +190,9 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
 
 /// Adds the properties whose change would make any tool replace the resource, or generate a new secret.
 fn add_fixed_properties(texts: &mut KnownTexts, state: &ResourceState) {
-    let schema = schema::lookup(state.resource_type()).unwrap_or_default();
+    let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let fixed = schema.create_only.iter().chain(&schema.conditional_create_only).map(PropertyPath::top);
-    for name in fixed.chain(facts(state.resource_type()).generator) {
+    for name in fixed.chain(facts(state.type_name()).generator) {
         texts.add_all(&state.properties()[name]);
     }
 }

@@ -73,18 +73,18 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         let Some(state) = ResourceState::from_value(value) else { continue };
         let identifier = state.identifier();
         if let Some(plain) =
-            SecretIdentifier::parse(state.resource_type(), identifier).and_then(SecretIdentifier::credential)
+            SecretIdentifier::parse(state.type_name(), identifier).and_then(SecretIdentifier::credential)
         {
-            found.push((credential_in(state.resource_type(), identifier), Zeroizing::new(plain.to_owned())));
+            found.push((credential_in(state.type_name(), identifier), Zeroizing::new(plain.to_owned())));
         }
         for attribute in attributes {
             for field in ["attributes", "observedProperties"] {
-                let returned = schema::attribute(state.resource_type(), &value[field], attribute);
+                let returned = schema::attribute(state.type_name(), &value[field], attribute);
                 let Some(plain) = returned.and_then(Value::as_str) else { continue };
                 if plain.is_empty() || plain.contains(MASK) || !find_all(plain).is_empty() {
                     continue;
                 }
-                let secret = generated(state.resource_type(), identifier, attribute);
+                let secret = generated(state.type_name(), identifier, attribute);
                 found.push((secret, Zeroizing::new(plain.to_owned())));
             }
         }
@@ -285,7 +285,7 @@ impl Work<'_> {
         let mut state = fields.clone();
         let type_name = fields.get("resourceType").and_then(Value::as_str).unwrap_or_default();
         let schema = schema::lookup(type_name).unwrap_or_else(|| {
-            Cow::Owned(TypeSchema { type_name: type_name.to_owned(), ..TypeSchema::default() })
+            Cow::Owned(TypeSchema { type_name: type_name.into(), ..TypeSchema::default() })
         });
         if let Some(id) = fields.get("physicalId").and_then(Value::as_str) {
             self.at("physicalId", |this| this.cleaner.name(id, Obstacle::Identifier));

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::assembly::selection;
 use crate::error::{Error, Result, TemplateLocation};
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, ExportName, RecordKey};
 use crate::plan::Recorded;
 use crate::secrets::dynamic_reference::{DynamicReference, HEAD, find_all};
 use crate::state::Record;
@@ -65,7 +65,7 @@ pub fn wanted(
     let template = Template::parse(template, key.stack.as_str())?;
     let stack_id =
         record.deploy().map_or_else(|| placeholder_stack_id(account, key), |deploy| deploy.stack_id);
-    let stack_name = key.stack.as_str().replace('~', "-");
+    let stack_name = key.stack.flattened();
     let pseudo = PseudoParameters { stack_name, stack_id, ..selection::pseudo(key, account, &[]) };
     let previous = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
     let sources =
@@ -96,7 +96,7 @@ pub fn wanted(
         let known = properties.filter_map(|(name, value)| {
             Some((name.clone(), template::evaluate(value, &scope, &place).ok()?))
         });
-        wanted.resources.insert(id.clone(), known.collect());
+        wanted.resources.insert(id.to_string(), known.collect());
     }
     (wanted.outputs, wanted.warnings) = outputs(&template, |value| template::evaluate(value, &scope, &place));
     Ok(wanted)
@@ -161,7 +161,7 @@ fn outputs(
 struct NotRead;
 
 impl Imports for NotRead {
-    fn import(&self, _: &str) -> Result<Node, Error> {
+    fn import(&self, _: &ExportName) -> Result<Node, Error> {
         Ok(not_read())
     }
 

@@ -204,7 +204,8 @@ mod tests {
         let told = names.into_iter().chain([VOLUME]).flat_map(|name| {
             let has_parts = find(name).is_some_and(|known| known.identifier.len() > 1);
             let identifier = if has_parts { "user|id0123456789abcdef" } else { "fs-0123456789" };
-            let plain = is_made_by_cloudformation(name).then(|| begin(name, identifier, None, &Value::Null));
+            let plain =
+                is_made_by_cloudformation(&name.into()).then(|| begin(name, identifier, None, &Value::Null));
             let last = takes_snapshot(name).then(|| begin(name, identifier, Some("name"), &Value::Null));
             let requests = [plain, last, poll_request(name, identifier, "name"), end(name, identifier)];
             let head = format!("\n# delete {name}\n");

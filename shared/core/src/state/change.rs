@@ -1,5 +1,6 @@
 //! The changes of a record that a journal stores.
 
+use crate::address::ResourceAddress;
 use serde::{Deserialize, Serialize};
 
 use super::{PendingDelete, Record, ResourceState};
@@ -17,7 +18,7 @@ pub enum Change {
     #[serde(untagged)]
     Put {
         #[serde(rename = "put")]
-        logical_id: String,
+        address: ResourceAddress,
         #[serde(rename = "row")]
         state: ResourceState,
     },
@@ -25,14 +26,14 @@ pub enum Change {
     #[serde(untagged)]
     Remove {
         #[serde(rename = "remove")]
-        logical_id: String,
+        address: ResourceAddress,
     },
     /// Notes that an update has failed, after which the resource was to have this resource state. It may have
     /// changed some properties.
     #[serde(untagged)]
     FailedUpdate {
         #[serde(rename = "failedUpdate")]
-        logical_id: String,
+        address: ResourceAddress,
         #[serde(rename = "row")]
         state: ResourceState,
         call: String,
@@ -41,11 +42,12 @@ pub enum Change {
 
 impl Change {
     /// Returns the resource state that the change puts on record, with its logical id.
-    pub fn resource(&self) -> Option<(&str, &ResourceState)> {
+    pub fn resource(&self) -> Option<(&ResourceAddress, &ResourceState)> {
         match self {
-            Change::Put { logical_id, state }
-            | Change::FailedUpdate { logical_id, state, .. }
-            | Change::Later(PendingDelete { logical_id, state }) => Some((logical_id, state)),
+            Change::Put { address, state } | Change::FailedUpdate { address, state, .. } => {
+                Some((address, state))
+            }
+            Change::Later(pending) => Some((pending.address(), &pending.state)),
             Change::Remove { .. } | Change::Forget(_) => None,
         }
     }
@@ -53,16 +55,16 @@ impl Change {
     /// Applies the change to a record. A second time it changes nothing.
     pub fn apply(&self, record: &mut Record) {
         match self {
-            Change::Put { logical_id, state } => record.put_resource(logical_id, state.clone()),
-            Change::Remove { logical_id } => {
-                record.remove_resource(logical_id);
+            Change::Put { address, state } => record.put_resource(address, state.clone()),
+            Change::Remove { address } => {
+                record.remove_resource(address);
             }
-            Change::FailedUpdate { logical_id, state, call } => {
+            Change::FailedUpdate { address, state, call } => {
                 if let Some(mut known) =
-                    record.resource(logical_id).filter(|known| known.is_same_resource(state))
+                    record.resource(address).filter(|known| known.is_same_resource(state))
                 {
                     known.note_failed_update(state, call);
-                    record.put_resource(logical_id, known);
+                    record.put_resource(address, known);
                 }
             }
             Change::Later(pending) => record.add_pending_delete(pending),

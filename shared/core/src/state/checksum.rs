@@ -23,11 +23,11 @@ impl Record {
         let mut hash = Sha256::new();
         let deploy = self.deploy().unwrap_or_default();
         let proxy = self.proxy();
-        let mut states: Vec<_> = self.resources().collect();
+        let mut states: Vec<_> = self.resource_states().collect();
         states.sort_by_key(|(logical_id, _)| *logical_id);
         for (logical_id, state) in states {
             let policies = [state.deletion_policy(), state.update_replace_policy()];
-            add(&mut hash, &json!([logical_id, state.resource_type(), state.physical_id(), policies]));
+            add(&mut hash, &json!([logical_id, state.type_name(), state.id(), policies]));
             add(&mut hash, state.properties());
         }
         let flags = [deploy.termination_protection, proxy.exports, proxy.imports, proxy.outputs];

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::field::{Field, List, Object, Verbatim, present};
 use super::moves::{Arrival, Departure};
 use super::{Origin, ReadValues};
-use crate::name::StackName;
+use crate::name::{PhysicalId, ResourceType, StackName};
 
 /// The field `metadata` of a resource state, which other tools use too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -100,8 +100,8 @@ pub(crate) struct OwnMetadata {
 pub(crate) struct Part {
     key: Field<String>,
     #[serde(rename = "type")]
-    pub type_name: String,
-    pub identifier: String,
+    pub type_name: ResourceType,
+    pub identifier: PhysicalId,
     /// Whether it may not have the properties on record.
     pub stale: Field<bool>,
     #[serde(flatten)]
@@ -109,7 +109,7 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub fn new(key: &str, type_name: &str, identifier: &str) -> Self {
+    pub fn new(key: &str, type_name: &ResourceType, identifier: &PhysicalId) -> Self {
         Self {
             key: Field::Known(key.to_owned()),
             type_name: type_name.to_owned(),

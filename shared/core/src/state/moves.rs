@@ -9,6 +9,7 @@ use super::ReadValues;
 use super::field::Field;
 use super::policy::DeletionPolicy;
 use super::{PendingDelete, Record, ResourceState};
+use crate::address::ResourceAddress;
 use crate::name::StackName;
 
 /// A place for a resource within a region.
@@ -16,8 +17,19 @@ use crate::name::StackName;
 #[serde(rename_all = "camelCase")]
 pub struct ResourceLocation {
     pub stack: StackName,
-    /// In a nested stack, the path of that stack comes first. It is empty where a mapping file names a whole stack.
+    /// See [`Self::address`]. It is empty where a mapping file names a whole stack.
     pub logical_id: String,
+}
+
+impl ResourceLocation {
+    pub fn new(stack: &StackName, address: &ResourceAddress) -> Self {
+        Self { stack: stack.clone(), logical_id: address.into() }
+    }
+
+    /// Returns the address of the resource within the stack.
+    pub fn address(&self) -> &ResourceAddress {
+        ResourceAddress::borrowed(&self.logical_id)
+    }
 }
 
 impl fmt::Display for ResourceLocation {
@@ -123,13 +135,13 @@ impl Record {
         self.pending_deletes().into_iter().filter_map(with_place).collect()
     }
 
-    /// Returns the ids of the resource states that were moved here by a deploy that has not succeeded yet.
-    pub fn arrivals(&self) -> impl Iterator<Item = &str> {
-        self.resources().filter(|(_, state)| !state.own().arrival.is_absent()).map(|(id, _)| id)
+    /// Returns the resources that were moved here by a deploy that has not succeeded yet.
+    pub fn arrived_resources(&self) -> impl Iterator<Item = &ResourceAddress> {
+        self.resource_states().filter(|(_, state)| !state.own().arrival.is_absent()).map(|(id, _)| id)
     }
 
     pub fn has_unfinished_moves(&self) -> bool {
-        self.arrivals().next().is_some() || !self.departures().is_empty()
+        self.arrived_resources().next().is_some() || !self.departures().is_empty()
     }
 
     /// Whether the resource of a resource state has left this stack, and the stack has not let go of it yet.
@@ -139,8 +151,9 @@ impl Record {
 
     /// Whether the resource of a resource state belongs to this stack, also if it is about to be deleted.
     pub fn owns(&self, state: &ResourceState) -> bool {
-        let staying = self.pending_states().map(|(_, own)| own).filter(|own| own.own().departure.is_absent());
-        self.resources().map(|(_, own)| own).chain(staying).any(|own| own.has_same_id(state))
+        let staying =
+            self.pending_resources().map(|(_, own)| own).filter(|own| own.own().departure.is_absent());
+        self.resource_states().map(|(_, own)| own).chain(staying).any(|own| own.has_same_id(state))
     }
 
     /// Notes that the stack has published its outputs after its moves.
@@ -154,7 +167,7 @@ impl Record {
     }
 
     fn change_arrivals(&mut self, change: fn(Arrival) -> Option<Arrival>) {
-        for id in self.arrivals().map(str::to_owned).collect::<Vec<_>>() {
+        for id in self.arrived_resources().cloned().collect::<Vec<_>>() {
             let Some(mut state) = self.resource(&id) else { continue };
             state.set_arrival(state.arrival().and_then(change));
             self.put_resource(&id, state);

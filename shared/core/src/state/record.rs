@@ -13,10 +13,11 @@ use super::provenance::Provenances;
 use super::references::{CfnImport, CfnOutputRead, Import, OutputRead, ProxySettings, RetiredExports};
 use super::references::{Dependency, ReadValues};
 use super::resource_state::ResourceState;
+use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
-use crate::name::{RecordKey, Region, RoleArn};
+use crate::name::{ExportName, RecordKey, Region, RoleArn};
 use crate::schema;
 use crate::timestamp::Timestamp;
 use crate::value::same;
@@ -39,9 +40,9 @@ pub struct Record {
     version: u64,
     stack_name: Field<String>,
     region: Field<String>,
-    /// The resource states by logical id.
+    /// A stored record has the resource states of its own stack. In memory, that of a root has those of the whole [tree](super::tree).
     #[serde(deserialize_with = "Field::strict")]
-    pub(super) resources: Field<IndexMap<String, ResourceState>>,
+    pub(super) resources: Field<IndexMap<ResourceAddress, ResourceState>>,
     #[serde(deserialize_with = "Field::strict")]
     pub(super) outputs: Field<Object>,
     /// By output, which parts are secrets, where the text alone does not say so.
@@ -58,7 +59,7 @@ pub struct Record {
     pub(super) cfn_imports: List<Verbatim<CfnImport>>,
     /// The keys of `outputs` that are exports.
     #[serde(deserialize_with = "Field::strict")]
-    pub(super) export_names: List<String>,
+    pub(super) export_names: List<ExportName>,
     /// The exports that a run has begun to take away, with their values. They cannot be imported.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) withdrawing: Field<Object>,
@@ -66,7 +67,7 @@ pub struct Record {
     pub(super) superseded: Field<Object>,
     /// The names that a run of this stack is about to export.
     #[serde(deserialize_with = "Field::strict")]
-    pub(super) claims: List<String>,
+    pub(super) claims: List<ExportName>,
     /// The exports that stay only for their importers, with the ids of the resources that they name.
     pub(super) retired: Field<Verbatim<RetiredExports>>,
     /// By export, where the values come from that the stack exports or remembers.
@@ -103,7 +104,8 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StoredDelete {
-    logical_id: String,
+    #[serde(rename = "logicalId")]
+    address: ResourceAddress,
     #[serde(flatten)]
     state: ResourceState,
 }
@@ -113,6 +115,7 @@ struct StoredDelete {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PendingDelete {
+    /// See [`Self::address`].
     pub logical_id: String,
     #[serde(rename = "row")]
     pub state: ResourceState,
@@ -187,9 +190,9 @@ impl Deploy {
         self.expires_at.map(Timestamp::from_millis)
     }
 
-    /// Returns the id under which [`Self::left_over`] lists the pending deletes of a logical id.
-    pub fn pending_id(logical_id: &str) -> String {
-        format!("{logical_id}#")
+    /// Whether the deploy of the revision has yet to delete a resource. See [`Self::left_over`].
+    pub fn has_left_over(&self, address: &ResourceAddress) -> bool {
+        self.left_over.iter().any(|known| known == address.as_str())
     }
 }
 
@@ -388,13 +391,13 @@ impl Record {
     }
 
     /// Returns the resource states in the order of the record.
-    pub fn resources(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
-        self.resources.get().into_iter().flatten().map(|(logical_id, state)| (logical_id.as_str(), state))
+    pub fn resource_states(&self) -> impl Iterator<Item = (&ResourceAddress, &ResourceState)> {
+        self.resources.get().into_iter().flatten()
     }
 
-    /// Returns the logical ids of the resource states in the order of the record.
-    pub fn ids(&self) -> impl Iterator<Item = &str> {
-        self.resources().map(|(logical_id, _)| logical_id)
+    /// Returns the addresses of the resource states in the order of the record.
+    pub fn addresses(&self) -> impl Iterator<Item = &ResourceAddress> {
+        self.resource_states().map(|(address, _)| address)
     }
 
     /// Returns how many resources are on record.
@@ -404,7 +407,7 @@ impl Record {
 
     /// Whether the record has neither resource states nor pending deletes.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0 && self.pending_states().next().is_none()
+        self.len() == 0 && self.pending_resources().next().is_none()
     }
 
     pub fn resource(&self, logical_id: &str) -> Option<ResourceState> {
@@ -417,12 +420,12 @@ impl Record {
     }
 
     /// Replaces the resource state in its place, or adds it at the end.
-    pub fn put_resource(&mut self, logical_id: &str, state: ResourceState) {
-        self.resources.change(|states| drop(states.insert(logical_id.to_owned(), state)));
+    pub fn put_resource(&mut self, address: &ResourceAddress, state: ResourceState) {
+        self.resources.change(|states| drop(states.insert(address.to_owned(), state)));
     }
 
-    pub fn remove_resource(&mut self, logical_id: &str) -> Option<ResourceState> {
-        self.resources.get_mut()?.shift_remove(logical_id)
+    pub fn remove_resource(&mut self, address: &ResourceAddress) -> Option<ResourceState> {
+        self.resources.get_mut()?.shift_remove(address)
     }
 
     /// Returns the outputs in stored form, under their names and, if exported, also under their export names.
@@ -434,7 +437,7 @@ impl Record {
     /// keys these are. An export is left out if its name cannot be that of an output, or if an output has the same value.
     pub fn outputs_of_template(&self) -> Map<String, Value> {
         let all = self.outputs();
-        let exports = self.export_names();
+        let exports = self.exported_names();
         let is_export = |name: &str| exports.iter().any(|export| export == name);
         let is_output = |name: &str, value: &Value| {
             !is_export(name)
@@ -445,14 +448,12 @@ impl Record {
     }
 
     pub fn pending_deletes(&self) -> Vec<PendingDelete> {
-        self.pending_states()
-            .map(|(id, state)| PendingDelete { logical_id: id.to_owned(), state: state.clone() })
-            .collect()
+        self.pending_resources().map(|(id, state)| PendingDelete::new(id, state.clone())).collect()
     }
 
-    /// Returns the logical ids and resource states of the pending deletes without copying them.
-    pub fn pending_states(&self) -> impl Iterator<Item = (&str, &ResourceState)> {
-        self.pending_deletes.items().map(|pending| (pending.logical_id.as_str(), &pending.state))
+    /// Returns the addresses and resource states of the pending deletes without copying them.
+    pub fn pending_resources(&self) -> impl Iterator<Item = (&ResourceAddress, &ResourceState)> {
+        self.pending_deletes.items().map(|pending| (&pending.address, &pending.state))
     }
 
     /// Adds a physical resource that is to be deleted later, unless it is listed already.
@@ -521,12 +522,12 @@ impl Record {
     /// Whether both records have the same content, apart from the order of keys and the last write (requirement E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
         // Most records are equal or differ in a resource, which shows without serializing them.
-        let has_resource = |(id, state): (&str, &ResourceState)| {
+        let has_resource = |(id, state): (&ResourceAddress, &ResourceState)| {
             other.view(id).is_some_and(|other| other == state || same(&other.to_value(), &state.to_value()))
         };
         self == other
             || self.len() == other.len()
-                && self.resources().all(has_resource)
+                && self.resource_states().all(has_resource)
                 && same(&self.content(), &other.content())
     }
 
@@ -540,17 +541,26 @@ impl Record {
 
 impl StoredDelete {
     fn is(&self, pending: &PendingDelete) -> bool {
-        self.logical_id == pending.logical_id && self.state.is_same_resource(&pending.state)
+        self.address == pending.logical_id && self.state.is_same_resource(&pending.state)
     }
 }
 
 impl From<&PendingDelete> for StoredDelete {
     fn from(pending: &PendingDelete) -> Self {
-        Self { logical_id: pending.logical_id.clone(), state: pending.state.clone() }
+        Self { address: pending.address().clone(), state: pending.state.clone() }
     }
 }
 
 impl PendingDelete {
+    pub fn new(address: &ResourceAddress, state: ResourceState) -> Self {
+        Self { logical_id: address.into(), state }
+    }
+
+    /// Returns the address that the resource has had.
+    pub fn address(&self) -> &ResourceAddress {
+        ResourceAddress::borrowed(&self.logical_id)
+    }
+
     /// Whether both are versions of the same pending delete.
     pub fn is_same_resource(&self, other: &PendingDelete) -> bool {
         self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
@@ -559,11 +569,11 @@ impl PendingDelete {
     /// Whether a resource state has the same physical resource. Handlers may give several custom resources
     /// the same physical id, and delete each of them. An attachment still has to be handed over to that
     /// resource state.
-    pub fn is_held_by(&self, logical_id: &str, state: &ResourceState) -> bool {
-        let type_name = state.resource_type();
+    pub fn is_held_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        let type_name = state.type_name();
         crate::state::is_same(&self.state, state)
             && !crate::resource_types::facts(type_name).is_attachment
-            && (!schema::is_custom(type_name) || self.logical_id == logical_id)
+            && (!schema::is_custom(type_name) || self.address() == address)
     }
 }
 
@@ -729,7 +739,7 @@ mod tests {
     impl Record {
         fn set_outputs(&mut self, outputs: Map<String, Value>, exports: &[String]) {
             self.outputs.set(Some(Object(outputs)));
-            self.export_names.set_items(exports.iter().cloned());
+            self.export_names.set_items(exports.iter().map(|name| name.as_str().into()));
         }
     }
 
@@ -790,7 +800,11 @@ mod tests {
         for (type_name, expected) in [("Custom::AWS", false), ("AWS::SQS::Queue", true)] {
             let one = of(type_name, "One");
             let other = of(type_name, "Other");
-            assert_eq!(one.is_held_by(&other.logical_id, &other.state), expected, "{type_name}");
+            assert_eq!(
+                one.is_held_by(&other.logical_id.as_str().into(), &other.state),
+                expected,
+                "{type_name}"
+            );
             assert!(one.is_same_resource(&one), "{type_name}");
         }
     }

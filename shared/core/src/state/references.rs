@@ -13,7 +13,9 @@ use serde_json::{Map, Value, json};
 
 use super::Record;
 use super::field::{Field, List, Object, Verbatim, convert};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
+use crate::name::ExportName;
 use crate::secrets::{dynamic_reference, placeholders};
 use crate::value::MASK;
 
@@ -50,6 +52,12 @@ pub struct Import {
     pub export_name: String,
     pub source_stack: String,
     pub source_region: String,
+}
+
+impl Import {
+    pub fn export(&self) -> &ExportName {
+        ExportName::borrowed(&self.export_name)
+    }
 }
 
 /// An output that the stack was built on with `Fn::GetStackOutput`. The reference is weak: it refuses no run
@@ -94,8 +102,14 @@ pub struct CfnImport {
     pub source_region: String,
 }
 
-/// The retired exports, each with the ids of the resources that it names.
-pub type RetiredExports = BTreeMap<String, BTreeSet<String>>;
+impl CfnImport {
+    pub fn export(&self) -> &ExportName {
+        ExportName::borrowed(&self.export_name)
+    }
+}
+
+/// The retired exports, each with the resources that it names.
+pub type RetiredExports = BTreeMap<ExportName, BTreeSet<ResourceAddress>>;
 
 /// What the proxy stack of a stack is for. If it is for nothing, there is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,12 +256,12 @@ impl Record {
     }
 
     /// Returns the keys of `outputs` that are exports.
-    pub fn export_names(&self) -> Vec<String> {
+    pub fn exported_names(&self) -> Vec<ExportName> {
         self.export_names.items().cloned().collect()
     }
 
     /// Only [`crate::references::export_state`] may call this.
-    pub(crate) fn set_export_names(&mut self, names: &[String]) {
+    pub(crate) fn set_export_names(&mut self, names: &[ExportName]) {
         self.export_names.set_items(names.iter().cloned());
     }
 
@@ -289,17 +303,17 @@ impl Record {
     }
 
     /// Returns the names that a run of this stack is about to export.
-    pub fn claims(&self) -> Vec<String> {
+    pub fn claimed_names(&self) -> Vec<ExportName> {
         self.claims.items().cloned().collect()
     }
 
     /// Only [`crate::references::export_state`] may call this.
-    pub(crate) fn set_claims(&mut self, names: &[String]) {
+    pub(crate) fn set_claims(&mut self, names: &[ExportName]) {
         self.claims.set_items(names.iter().cloned());
     }
 
     /// Returns the exports that stay only for the stacks which import them already. A root also has those of nested stacks.
-    pub fn retired(&self) -> RetiredExports {
+    pub fn retired_exports(&self) -> RetiredExports {
         self.retired.cloned().unwrap_or_default()
     }
 
@@ -352,8 +366,8 @@ impl Record {
     pub fn importable(&self) -> Map<String, Value> {
         let mut outputs = self.outputs();
         if self.says_exports() {
-            let names = self.export_names();
-            outputs.retain(|name, _| names.contains(name));
+            let names = self.exported_names();
+            outputs.retain(|name, _| names.contains(ExportName::borrowed(name)));
         }
         let withdrawing = self.withdrawing();
         outputs.retain(|name, _| !withdrawing.contains_key(name));
@@ -367,13 +381,13 @@ impl Record {
 
     /// Returns the names that no other stack in the region may export: the exports, those being withdrawn,
     /// because a refused run takes them back, and the claims. A record below version 9 owns only its claims.
-    pub fn owned_names(&self) -> Vec<String> {
+    pub fn reserved_names(&self) -> Vec<ExportName> {
         if !self.says_exports() {
-            return self.claims();
+            return self.claimed_names();
         }
-        let mut names = self.export_names();
-        names.extend(self.withdrawing().keys().cloned());
-        names.extend(self.claims());
+        let mut names = self.exported_names();
+        names.extend(self.withdrawing().into_iter().map(|(name, _)| ExportName::from(name)));
+        names.extend(self.claimed_names());
         names.sort_unstable();
         names.dedup();
         names

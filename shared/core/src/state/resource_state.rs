@@ -9,7 +9,9 @@ use serde_json::{Map, Value, json};
 use super::field::{Field, List, Object, convert, present};
 use super::metadata::{Attempted, Metadata, OwnMetadata, Part};
 use super::policy::DeletionPolicy;
+use crate::address::ResourceAddress;
 use crate::json;
+use crate::name::{PhysicalId, ResourceType};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::schema::{changed, does_harm_again};
@@ -25,13 +27,13 @@ use crate::value::MASK;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceState {
-    physical_id: String,
-    resource_type: String,
+    physical_id: PhysicalId,
+    resource_type: ResourceType,
     /// The properties that were last sent. A secret is stored as its reference, or as `***`.
     properties: Option<Value>,
     attributes: Option<Value>,
-    /// The logical ids of the resources that this one was built on.
-    dependencies: List<String>,
+    /// The resources that this one was built on.
+    dependencies: List<ResourceAddress>,
     pub(super) deletion_policy: Field<DeletionPolicy>,
     update_replace_policy: Field<DeletionPolicy>,
     /// `cc-api` or `sdk`, which says in which form the physical id is on record.
@@ -60,8 +62,8 @@ fn policy(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
 impl ResourceState {
     pub fn new(resource_type: &str, physical_id: &str) -> Self {
         Self {
-            physical_id: physical_id.to_owned(),
-            resource_type: resource_type.to_owned(),
+            physical_id: physical_id.into(),
+            resource_type: resource_type.into(),
             properties: Some(json!({})),
             attributes: None,
             dependencies: Field::Absent,
@@ -84,24 +86,21 @@ impl ResourceState {
 
     /// Returns the ARN of the resource, if it is on record.
     pub fn arn(&self) -> Option<&str> {
-        let own_name = format!("{}Arn", self.resource_type().rsplit("::").next().unwrap_or_default());
+        let own_name = format!("{}Arn", self.type_name().rsplit("::").next().unwrap_or_default());
         let named = ["Arn", "ARN", &own_name].map(|name| self.stored_attributes()?.get(name)?.as_str());
-        named
-            .into_iter()
-            .flatten()
-            .chain(self.physical_id().split('|').next())
-            .find(|part| part.starts_with("arn:"))
+        named.into_iter().flatten().chain(self.id().split('|').next()).find(|part| part.starts_with("arn:"))
     }
 
-    pub fn physical_id(&self) -> &str {
+    /// Returns the physical id.
+    pub const fn id(&self) -> &PhysicalId {
         &self.physical_id
     }
 
-    pub fn set_physical_id(&mut self, physical_id: &str) {
+    pub fn set_physical_id(&mut self, physical_id: &PhysicalId) {
         physical_id.clone_into(&mut self.physical_id);
     }
 
-    pub fn resource_type(&self) -> &str {
+    pub const fn type_name(&self) -> &ResourceType {
         &self.resource_type
     }
 
@@ -130,18 +129,18 @@ impl ResourceState {
         self.attributes = (!attributes.is_empty()).then_some(Value::Object(attributes));
     }
 
-    /// Returns the logical ids of the resources that this one was built on.
-    pub fn dependencies(&self) -> Vec<String> {
-        self.dependencies.items().cloned().collect()
+    /// Returns the resources that this one was built on.
+    pub fn depends_on(&self) -> impl Iterator<Item = &ResourceAddress> {
+        self.dependencies.items()
     }
 
-    /// Like [`Self::dependencies`], without copying them.
-    pub fn dependency_ids(&self) -> impl Iterator<Item = &str> {
-        self.dependencies.items().map(String::as_str)
+    /// Returns a copy of [`Self::depends_on`].
+    pub fn dependency_list(&self) -> Vec<ResourceAddress> {
+        self.depends_on().cloned().collect()
     }
 
     /// Sets the dependencies, or removes the field if there are none.
-    pub fn set_dependencies(&mut self, dependencies: &[String]) {
+    pub fn set_dependencies(&mut self, dependencies: &[ResourceAddress]) {
         self.dependencies.set_items(dependencies.iter().cloned());
     }
 
@@ -273,13 +272,13 @@ impl ResourceState {
         !self.own().doubtful.is_absent()
     }
 
-    /// Returns the identifier for Cloud Control. For an expanded type, this is the identifier of the first
-    /// part.
-    pub fn identifier(&self) -> &str {
-        match &self.own().parts {
-            parts @ Field::Known(_) => parts.items().next().map_or("", |part| &part.identifier),
-            _ => self.physical_id(),
+    /// Returns the identifier for Cloud Control. For an expanded type, this is the identifier of the first part. It has none
+    /// while no part exists.
+    pub fn cloud_control_id(&self) -> Option<&PhysicalId> {
+        if !self.lists_parts() {
+            return Some(self.id());
         }
+        self.own().parts.items().next().map(|part| &part.identifier)
     }
 
     /// Returns properties and attributes as one object. Attributes take precedence, unless they are masked.
@@ -291,9 +290,7 @@ impl ResourceState {
                 let value = match value.as_str().filter(|text| text.contains(MASK)) {
                     None => value.clone(),
                     Some(_) if map.contains_key(name) => continue,
-                    Some(text) if text != MASK && Pattern::new(text).matches(self.physical_id()) => {
-                        self.physical_id().into()
-                    }
+                    Some(text) if text != MASK && Pattern::new(text).matches(self.id()) => self.id().into(),
                     Some(text) if text.starts_with("arn:") => value.clone(),
                     Some(_) => continue,
                 };
@@ -334,7 +331,7 @@ impl ResourceState {
     pub fn note_failed_update(&mut self, attempted: &ResourceState, call: &str) {
         let before = self.properties();
         let desired = attempted.properties();
-        let schema = schema::lookup(self.resource_type()).unwrap_or_default();
+        let schema = schema::lookup(self.type_name()).unwrap_or_default();
         let mut all: Map<String, Value> =
             self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
         let changed = changed(before, desired);
@@ -394,7 +391,7 @@ impl ResourceState {
 
     /// Returns the name of a resource whose template gives none.
     pub fn generated_name(&self) -> Option<String> {
-        let property = schema::lookup(self.resource_type())?.name.as_ref()?.property.clone();
+        let property = schema::lookup(self.type_name())?.name.as_ref()?.property.clone();
         let is_given = !self.properties()[&property].is_null();
         if is_given { None } else { self.stored_attributes()?.get(&property).and_then(json::scalar) }
     }
@@ -410,9 +407,9 @@ impl ResourceState {
 
     /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the
     /// resource itself, or the parts of an expanded type.
-    pub fn cloud_control_resources(&self) -> Vec<(String, String)> {
+    pub fn cloud_control_parts(&self) -> Vec<(ResourceType, PhysicalId)> {
         if !self.lists_parts() {
-            return vec![(self.resource_type().to_owned(), self.physical_id().to_owned())];
+            return vec![(self.type_name().to_owned(), self.id().to_owned())];
         }
         self.own().parts.items().map(|part| (part.type_name.clone(), part.identifier.clone())).collect()
     }
@@ -428,8 +425,9 @@ impl ResourceState {
         if self.lists_parts() {
             return self.own().parts.items().cloned().collect();
         }
-        let all = schema::expand(self.resource_type(), self.properties()).into_iter().flatten();
-        all.filter_map(|part| Some(Part::new(&part.key, part.type_name, &part.identifier?))).collect()
+        let all = schema::expand(self.type_name(), self.properties()).into_iter().flatten();
+        all.filter_map(|part| Some(Part::new(&part.key, &part.type_name.into(), &part.identifier?.into())))
+            .collect()
     }
 
     /// Lists the parts that exist. An empty list says that there are none.
@@ -438,7 +436,7 @@ impl ResourceState {
     }
 
     /// Adds a part that exists.
-    pub fn set_part(&mut self, key: &str, type_name: &str, identifier: &str) {
+    pub fn set_part(&mut self, key: &str, type_name: &ResourceType, identifier: &PhysicalId) {
         let mut parts = self.parts();
         parts.retain(|part| !(part.identifier == identifier && part.type_name == type_name));
         parts.push(Part::new(key, type_name, identifier));
@@ -446,7 +444,7 @@ impl ResourceState {
     }
 
     /// Removes a part that is gone.
-    pub fn remove_part(&mut self, identifier: &str, type_name: &str) {
+    pub fn remove_part(&mut self, identifier: &PhysicalId, type_name: &ResourceType) {
         let mut parts = self.parts();
         parts.retain(|part| !(part.identifier == identifier && part.type_name == type_name));
         self.set_parts(parts);
@@ -458,7 +456,7 @@ impl ResourceState {
     }
 
     /// Notes that a part may not have the properties on record, until it is [set](Self::set_part) again.
-    pub fn set_stale(&mut self, identifier: &str) {
+    pub fn set_stale(&mut self, identifier: &PhysicalId) {
         let mut parts = self.parts();
         for part in parts.iter_mut().filter(|part| part.identifier == identifier) {
             part.stale.set(Some(true));
@@ -469,7 +467,7 @@ impl ResourceState {
     }
 
     /// Whether the resource, or its part with this identifier, may not have the properties on record.
-    pub fn is_stale(&self, identifier: &str) -> bool {
+    pub fn is_stale(&self, identifier: &PhysicalId) -> bool {
         if !self.lists_parts() {
             return self.may_deviate();
         }
@@ -480,14 +478,14 @@ impl ResourceState {
     /// Whether two resource states of one logical id are versions of the same resource. An expanded one stays
     /// the same under another name.
     pub fn is_same_resource(&self, other: &ResourceState) -> bool {
-        (self.resource_type(), self.generation()) == (other.resource_type(), other.generation())
-            && (schema::is_expanded(self.resource_type()) || self.has_same_id(other))
+        (self.type_name(), self.generation()) == (other.type_name(), other.generation())
+            && (schema::is_expanded(self.type_name()) || self.has_same_id(other))
     }
 
     /// Whether a later resource state of the same logical id has another resource, also within the same
     /// single-resource stack.
     pub fn is_replaced_by(&self, later: &ResourceState) -> bool {
-        !self.is_same_resource(later) || later.stack().is_some() && self.physical_id() != later.physical_id()
+        !self.is_same_resource(later) || later.stack().is_some() && self.id() != later.id()
     }
 
     /// Whether both have the same type and physical id.
@@ -495,17 +493,17 @@ impl ResourceState {
         let has_same_id = match (self.stack(), other.stack()) {
             // CloudFormation may have replaced the resource in its stack.
             (Some(stack), Some(other)) => stack == other,
-            _ => self.physical_id() == other.physical_id(),
+            _ => self.id() == other.id(),
         };
-        has_same_id && self.resource_type() == other.resource_type()
+        has_same_id && self.type_name() == other.type_name()
     }
 }
 
 /// Whether two resource states of a logical id stand for the very same resource, so that neither replaces the
 /// other (requirement P8).
 pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
-    let scope = |state: &ResourceState| facts(state.resource_type()).hidden_scope(state.properties());
-    !schema::is_expanded(one.resource_type()) && one.has_same_id(other) && scope(one) == scope(other)
+    let scope = |state: &ResourceState| facts(state.type_name()).hidden_scope(state.properties());
+    !schema::is_expanded(one.type_name()) && one.has_same_id(other) && scope(one) == scope(other)
 }
 
 #[cfg(test)]
@@ -519,14 +517,14 @@ mod tests {
             state.set_properties(json!({"PolicyName": "p", "PolicyDocument": {}, "Roles": ["a", "b"]}));
             state
         };
-        let identifiers = |state: &ResourceState| -> Vec<String> {
-            state.cloud_control_resources().into_iter().map(|(_, identifier)| identifier).collect()
+        let identifiers = |state: &ResourceState| -> Vec<PhysicalId> {
+            state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier).collect()
         };
         let mut state = policy();
-        state.remove_part("p|a", "AWS::IAM::RolePolicy");
+        state.remove_part(&"p|a".into(), &"AWS::IAM::RolePolicy".into());
         assert_eq!(identifiers(&state), ["p|b"]);
         let mut state = policy();
-        state.set_part("RoleName:c", "AWS::IAM::RolePolicy", "p|c");
+        state.set_part("RoleName:c", &"AWS::IAM::RolePolicy".into(), &"p|c".into());
         assert_eq!(identifiers(&state), ["p|a", "p|b", "p|c"]);
     }
 
@@ -558,8 +556,8 @@ mod tests {
     #[test]
     fn an_expanded_row_names_its_parts() {
         let mut state = ResourceState::new("AWS::IAM::Policy", "policy");
-        assert_eq!(state.cloud_control_resources(), [("AWS::IAM::Policy".to_owned(), "policy".to_owned())]);
-        state.set_part("r", "AWS::IAM::RolePolicy", "p|r");
-        assert_eq!(state.cloud_control_resources(), [("AWS::IAM::RolePolicy".to_owned(), "p|r".to_owned())]);
+        assert_eq!(state.cloud_control_parts(), [("AWS::IAM::Policy".into(), "policy".into())]);
+        state.set_part("r", &"AWS::IAM::RolePolicy".into(), &"p|r".into());
+        assert_eq!(state.cloud_control_parts(), [("AWS::IAM::RolePolicy".into(), "p|r".into())]);
     }
 }

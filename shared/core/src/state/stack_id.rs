@@ -22,7 +22,7 @@ fn stack_id(account: &Account, key: &RecordKey, bytes: &[u8; 16]) -> String {
         "arn:{}:cloudformation:{}:{account}:stack/{}/{}-{}-{}-{}-{}",
         key.region.partition().name,
         key.region,
-        key.stack.as_str().replace('~', "-"),
+        key.stack.flattened(),
         group(0..4),
         group(4..6),
         group(6..8),

@@ -8,8 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::tree::{extract, key_of, merge, new_record, paths, prune};
+use super::tree::{extract, merge, new_record, paths, prune};
 use super::{Deploy, Record};
+use crate::address::StackPath;
 use crate::digest::Digest;
 use crate::name::RecordKey;
 
@@ -20,9 +21,9 @@ pub struct StackRecords {
     /// The record of the root, with the resource states and pending deletes of the whole tree.
     pub record: Record,
     /// The records of the nested stacks, by path. [`Self::sync`] updates their states and pending deletes.
-    nested: BTreeMap<String, Record>,
+    nested: BTreeMap<StackPath, Record>,
     /// All records as they are stored in S3, by path.
-    stored: BTreeMap<String, Record>,
+    stored: BTreeMap<StackPath, Record>,
     /// Whether the records belong to the revision that the root names. Only then their checksums are renewed.
     is_intact: bool,
 }
@@ -31,14 +32,14 @@ pub struct StackRecords {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Write {
     /// The path of the stack. It is empty for the root.
-    pub path: String,
+    pub path: StackPath,
     /// The new record, or `None` to delete it.
     pub record: Option<Record>,
 }
 
 impl StackRecords {
     /// Combines the stored records, which `stored` has by path.
-    pub fn new(root: &RecordKey, stored: BTreeMap<String, Record>) -> Self {
+    pub fn new(root: &RecordKey, stored: BTreeMap<StackPath, Record>) -> Self {
         let mut nested = stored.clone();
         let record = nested.remove("").unwrap_or_else(|| Record::new(root));
         let record = merge(record, &nested);
@@ -53,7 +54,7 @@ impl StackRecords {
 
     /// Returns the digest of the revision that the stored record names.
     pub fn revision(&self) -> Option<Digest> {
-        self.stored("")?.deploy()?.revision
+        self.stored(&StackPath::ROOT)?.deploy()?.revision
     }
 
     /// Ties the records to a revision, with their next write.
@@ -64,7 +65,7 @@ impl StackRecords {
     }
 
     /// Whether the stored records differ from these earlier ones in more than their revision and the provenance of their values.
-    pub fn differs_besides_revision(&self, earlier: &BTreeMap<String, Record>) -> bool {
+    pub fn differs_besides_revision(&self, earlier: &BTreeMap<StackPath, Record>) -> bool {
         let untied = |record: &Record| {
             let mut record = record.clone();
             record.checksum.set(None);
@@ -90,30 +91,30 @@ impl StackRecords {
     }
 
     /// Returns the record of the stack at a path as it is stored in S3.
-    pub fn stored(&self, path: &str) -> Option<&Record> {
+    pub fn stored(&self, path: &StackPath) -> Option<&Record> {
         self.stored.get(path)
     }
 
     /// Returns all records as they are stored in S3, by path.
-    pub const fn all_stored(&self) -> &BTreeMap<String, Record> {
+    pub const fn all_stored(&self) -> &BTreeMap<StackPath, Record> {
         &self.stored
     }
 
-    pub fn key_of(&self, path: &str) -> RecordKey {
-        key_of(&self.root, path)
+    pub fn key_of(&self, path: &StackPath) -> RecordKey {
+        path.record_key(&self.root)
     }
 
     /// Returns the records by path, that of the root first. The record of the root has the resource states of
     /// the whole tree, and each of the others has those of its own stack.
-    pub fn own(&self) -> impl Iterator<Item = (&str, &Record)> {
-        let nested = self.nested.iter().map(|(path, record)| (path.as_str(), record));
-        std::iter::once(("", &self.record)).chain(nested)
+    pub fn own(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
+        let nested = self.nested.iter();
+        std::iter::once((StackPath::root(), &self.record)).chain(nested)
     }
 
     /// Like [`Self::own`], for changes. Resource states and pending deletes may be changed only in the root's record.
-    pub fn own_mut(&mut self) -> impl Iterator<Item = (&str, &mut Record)> {
-        let nested = self.nested.iter_mut().map(|(path, record)| (path.as_str(), record));
-        std::iter::once(("", &mut self.record)).chain(nested)
+    pub fn own_mut(&mut self) -> impl Iterator<Item = (&StackPath, &mut Record)> {
+        let nested = self.nested.iter_mut();
+        std::iter::once((StackPath::root(), &mut self.record)).chain(nested)
     }
 
     /// Updates the records of nested stacks from the resource states of the whole tree, and creates missing
@@ -123,7 +124,7 @@ impl StackRecords {
             if !self.nested.contains_key(&path)
                 && let Some(state) = self.record.resource(&path)
             {
-                let made = new_record(&self.root, &path, state.physical_id());
+                let made = new_record(&self.root, &path, state.id());
                 self.nested.insert(path, made);
             }
         }
@@ -136,14 +137,14 @@ impl StackRecords {
     /// stored records are always written again, so that a delayed write of an earlier lock owner fails.
     pub fn writes(&mut self, all: bool) -> Vec<Write> {
         self.sync();
-        let mut root = extract(&self.record, "", self.record.clone());
+        let mut root = extract(&self.record, &StackPath::ROOT, self.record.clone());
         if self.is_intact {
             self.nested.values_mut().chain([&mut root]).for_each(Record::renew_checksum);
         }
-        let reachable: BTreeSet<String> = paths(&self.record).into_iter().collect();
+        let reachable: BTreeSet<StackPath> = paths(&self.record).into_iter().collect();
         // The innermost stacks come first.
-        let mut inner: Vec<String> = self.nested.keys().cloned().collect();
-        inner.sort_by_key(|path| std::cmp::Reverse(path.matches('~').count()));
+        let mut inner: Vec<StackPath> = self.nested.keys().cloned().collect();
+        inner.sort_by_key(|path| std::cmp::Reverse(path.depth()));
         let mut writes = Vec::new();
         for path in &inner {
             let Some(own) = self.nested.get(path) else { continue };
@@ -155,12 +156,12 @@ impl StackRecords {
                 writes.push(Write { path: path.clone(), record: Some(own.clone()) });
             }
         }
-        let differs = match self.stored("") {
+        let differs = match self.stored(&StackPath::ROOT) {
             Some(stored) => all || !stored.says_the_same(&root),
             None => !root.says_the_same(&Record::new(&self.root)),
         };
         if differs {
-            writes.push(Write { path: String::new(), record: Some(root) });
+            writes.push(Write { path: StackPath::ROOT, record: Some(root) });
         }
         // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
         let gone = inner.into_iter().filter(|path| {
@@ -175,23 +176,23 @@ impl StackRecords {
 
     /// Like [`Self::writes`], for a stack that is destroyed. Its record is empty and is deleted last.
     pub fn deletes(&mut self) -> Vec<Write> {
-        let nested = self.stored.keys().any(|path| !path.is_empty());
+        let nested = self.stored.keys().any(|path| !path.is_root());
         let mut writes = if nested { self.writes(false) } else { Vec::new() };
         // One of the writes before may create the record of the root.
-        if self.stored.contains_key("") || writes.iter().any(|write| write.path.is_empty()) {
-            writes.push(Write { path: String::new(), record: None });
+        if self.stored.contains_key("") || writes.iter().any(|write| write.path.is_root()) {
+            writes.push(Write { path: StackPath::ROOT, record: None });
         }
         writes
     }
 
     /// Notes that a write has taken place. `record` is what was written, with the fields that a write adds.
-    pub fn wrote(&mut self, path: &str, record: Option<Record>) {
+    pub fn wrote(&mut self, path: &StackPath, record: Option<Record>) {
         let Some(record) = record else {
             self.stored.remove(path);
             return;
         };
         self.stored.insert(path.to_owned(), record.clone());
-        if path.is_empty() {
+        if path.is_root() {
             self.record.locate(&self.root);
             if let Some(at) = record.written_at() {
                 self.record.touch(at);
@@ -204,9 +205,9 @@ impl StackRecords {
     /// Forgets what is not part of the tree any more. All writes must have taken place.
     pub fn prune(&mut self) {
         prune(&mut self.record);
-        let reachable: BTreeSet<String> = paths(&self.record).into_iter().collect();
+        let reachable: BTreeSet<StackPath> = paths(&self.record).into_iter().collect();
         self.nested.retain(|path, _| reachable.contains(path));
-        self.stored.retain(|path, _| path.is_empty() || reachable.contains(path));
+        self.stored.retain(|path, _| path.is_root() || reachable.contains(path));
     }
 }
 
@@ -223,7 +224,7 @@ mod tests {
     fn with(states: &[(&str, &str)]) -> Record {
         let mut record = Record::new(&root());
         for (id, resource_type) in states {
-            record.put_resource(id, ResourceState::new(resource_type, &format!("id of {id}")));
+            record.put_resource(&(*id).into(), ResourceState::new(resource_type, &format!("id of {id}")));
         }
         record
     }
@@ -255,22 +256,22 @@ mod tests {
         assert_eq!(carry_out(&mut records, writes), "+N~M +N +");
         assert_eq!(told(&records.writes(false)), "");
         assert_eq!(told(&records.writes(true)), "+N~M +N +", "what stands there is written once more");
-        assert_eq!(records.stored("N~M").map(Record::len), Some(1));
+        assert_eq!(records.stored(&"N~M".into()).map(Record::len), Some(1));
 
         // Reading the stored records again gives the same.
         let again = StackRecords::new(&root(), records.all_stored().clone());
         assert_eq!(again.record.len(), 4);
 
-        records.record.remove_resource("N~M~Q");
+        records.record.remove_resource(&"N~M~Q".into());
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+N~M");
-        records.record.remove_resource("N~M");
-        records.record.remove_resource("N");
+        records.record.remove_resource(&"N~M".into());
+        records.record.remove_resource(&"N".into());
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+N + -N~M -N");
         assert_eq!(records.own().count(), 1);
 
-        records.record.remove_resource("R");
+        records.record.remove_resource(&"R".into());
         assert_eq!(told(&records.deletes()), "-");
     }
 
@@ -286,15 +287,15 @@ mod tests {
     #[test]
     fn a_stack_that_goes_with_those_nested_in_it_goes_last() {
         let mut records = nested();
-        records.record.remove_resource("N~Q");
-        records.record.remove_resource("N");
+        records.record.remove_resource(&"N~Q".into());
+        records.record.remove_resource(&"N".into());
         assert_eq!(told(&records.deletes()), "+N + -N -");
     }
 
     #[test]
     fn a_nested_stack_that_was_retained_keeps_its_document() {
         let mut records = nested();
-        records.record.remove_resource("N");
+        records.record.remove_resource(&"N".into());
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+");
         assert_eq!((records.own().count(), records.record.len()), (1, 0));

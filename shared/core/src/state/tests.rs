@@ -92,8 +92,9 @@ fn check(record: &Record, document: &Value) {
     let mut content = document.clone();
     content.as_object_mut().unwrap().shift_remove("lastModified");
     assert_eq!(record.content(), content);
-    let puts =
-        record.resources().map(|(id, state)| Change::Put { logical_id: id.to_owned(), state: state.clone() });
+    let puts = record
+        .resource_states()
+        .map(|(id, state)| Change::Put { address: id.to_owned(), state: state.clone() });
     let changes: Vec<_> = puts.chain(record.pending_deletes().into_iter().map(Change::Later)).collect();
     let mut entries = vec![Journal::default().checkpoint()];
     entries.extend(changes.iter().cloned().map(Entry::Change));
@@ -120,8 +121,8 @@ proptest! {
         let mut state = record.resource("Q").unwrap();
         state.set_rank(3);
         state.note_failed_undo("later");
-        state.set_stale("i");
-        record.put_resource("Q", state);
+        state.set_stale(&"i".into());
+        record.put_resource(&"Q".into(), state);
         record.set_deploy(&Deploy { deployed: false, unknown: super::Object::default(), ..record.deploy().unwrap() });
         let own = &mut document["resources"]["Q"]["metadata"]["cdkd"];
         own["rank"] = json!(3);

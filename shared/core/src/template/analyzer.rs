@@ -8,6 +8,7 @@ use super::path::Path;
 use super::reads::CrossStackCall;
 use super::{PseudoParameters, Template, holds};
 use crate::error::{Code, Error};
+use crate::name::{ExportName, LogicalId};
 use crate::secrets::{dynamic_reference, reference};
 
 /// The part of a template that contains an expression. It decides what the expression may refer to.
@@ -35,7 +36,7 @@ pub(super) struct Analyzer<'t> {
     /// taken, and in a resource whose condition is false.
     taken: bool,
     /// The logical ids that taken expressions refer to, in order. An id may occur several times.
-    pub references: Vec<&'t str>,
+    pub references: Vec<&'t LogicalId>,
     /// The taken calls that read from other stacks, in order.
     pub cross_stack_calls: Vec<CrossStackCall<'t>>,
     pub errors: Vec<Error>,
@@ -190,7 +191,7 @@ impl<'t> Analyzer<'t> {
 
     /// Collects a resource whose id or attribute is used, or reports why it cannot be used here.
     pub fn visit_resource(&mut self, logical_id: &'t str, fragment: &str, at: &Path<'_>) {
-        let error = match self.template.resources.get(logical_id) {
+        let error = match self.template.resources.get_key_value(logical_id) {
             None => unknown_name(self.template, logical_id, at),
             Some(_) if self.context == Context::ExportName => Error::new(
                 Code::InvalidTemplate,
@@ -208,7 +209,7 @@ impl<'t> Analyzer<'t> {
                 )
                 .hint("values of other stacks are read before anything is deployed")
             }
-            Some(resource) => {
+            Some((logical_id, resource)) => {
                 if !self.taken {
                     return;
                 }
@@ -235,7 +236,11 @@ impl<'t> Analyzer<'t> {
 /// Returns the error for a name that is neither a parameter nor a resource.
 pub(super) fn unknown_name(template: &Template, name: &str, at: &Path<'_>) -> Error {
     let message = format!("`{name}` is neither a resource nor a parameter of the template");
-    let known = template.resources.keys().chain(template.parameters.keys()).map(String::as_str);
+    let known = template
+        .resources
+        .keys()
+        .map(LogicalId::as_str)
+        .chain(template.parameters.keys().map(String::as_str));
     Error::new(Code::UnresolvedReference, message)
         .place(&at.place())
         .suggest(name, known.chain(PseudoParameters::NAMES))

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::{StackTree, Template};
+use crate::address::ResourceAddress;
 use crate::secrets::dynamic_reference::{HEAD, TAIL};
-use crate::state::tree::parts;
 
 #[derive(Default)]
 pub struct AttributeUses {
@@ -17,13 +17,13 @@ pub struct AttributeUses {
 }
 
 impl AttributeUses {
-    pub fn find(tree: &StackTree<'_>, id: &str, attribute: &str) -> Self {
-        let (own_path, logical_id) = parts(id);
+    pub fn find(tree: &StackTree<'_>, address: &ResourceAddress, attribute: &str) -> Self {
+        let (own_path, logical_id) = address.parts();
         let forms = [json!([logical_id, attribute]).to_string(), format!("{logical_id}.{attribute}")];
         let mentions = |text: &str| forms.iter().any(|form| text.contains(form.as_str()));
 
         let mut uses = Self::default();
-        let Ok(own) = tree.stack(own_path) else { return uses };
+        let Ok(own) = tree.stack(&own_path) else { return uses };
         let is_passed_on = own.nested_resources().any(|(_, nested)| mentions(&nested.properties.to_string()));
         if is_passed_on {
             // The parameter may be a list.

@@ -14,7 +14,9 @@ use super::path::Path;
 use super::reads::UnknownImports;
 use super::rules;
 use super::{BoundParameters, Lookups, PseudoParameters, Resource, Resources, Scope, Template, holds};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::{LogicalId, ResourceType};
 use crate::schema;
 use crate::secrets::reference;
 use crate::state::tree::NESTED;
@@ -80,7 +82,7 @@ fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
 /// Refuses a resource that has the name of a parameter, because a `Ref` would mean either of them.
 fn check_names(template: &Template, root: &TemplateLocation) -> Vec<Error> {
     let place = root.down("Resources");
-    let both = template.resources.keys().filter(|name| template.parameters.contains_key(*name));
+    let both = template.resources.keys().filter(|name| template.parameters.contains_key(name.as_str()));
     both.map(|name| {
         Error::new(Code::InvalidTemplate, format!("a resource and a parameter are both called `{name}`"))
             .hint("rename one of them")
@@ -117,7 +119,7 @@ fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
 }
 
 fn check_resource<'t>(
-    logical_id: &'t str,
+    logical_id: &'t LogicalId,
     resource: &'t Resource,
     scope: &Scope<'t>,
     graph: &mut Graph<'t>,
@@ -134,7 +136,7 @@ fn check_resource<'t>(
         analyzer.visit_condition_name(condition, &here.key("Condition"));
     }
     for target in &resource.depends_on {
-        if !template.resources.contains_key(target) {
+        if !template.resources.contains_key(target.as_str()) {
             let error = unknown_name(template, target, &here.key("DependsOn"));
             analyzer.errors.push(error.detail("fragment", target.as_str()));
         }
@@ -228,45 +230,45 @@ fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
 pub(super) struct UnknownResources;
 
 impl Resources for UnknownResources {
-    fn reference(&self, logical_id: &str) -> Node {
-        pending(logical_id, None)
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        pending(address, None)
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        Ok(pending(logical_id, Some(name)))
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        Ok(pending(address, Some(name)))
     }
 }
 
 /// Returns the id or an attribute of a resource that does not exist yet.
-pub(super) fn pending(id: &str, attribute: Option<&str>) -> Node {
-    Node::Unknown(Reason::Pending { logical_id: id.to_owned(), attribute: attribute.map(str::to_owned) })
+pub(super) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Node {
+    Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
 
 /// The resources of a template before its deploy. Their types say which attributes they will have.
 struct Undeployed<'t>(&'t Template);
 
 impl Resources for Undeployed<'_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        UnknownResources.reference(logical_id)
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        UnknownResources.reference(address)
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        if let Some(resource) = self.0.resources.get(logical_id)
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        if let Some(resource) = self.0.resources.get(address.as_str())
             && let Some(schema) = schema_with_attributes(&resource.type_name)
             && !schema.may_have_attribute(name, &resource.properties)
         {
-            let message = format!("{} `{logical_id}` has no attribute `{name}`", resource.type_name);
-            let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", logical_id);
+            let message = format!("{} `{address}` has no attribute `{name}`", resource.type_name);
+            let error = Error::new(Code::UnresolvedReference, message).detail("logicalId", address);
             return Err(error.suggest(name, schema.attribute_names()));
         }
-        UnknownResources.attribute(logical_id, name)
+        UnknownResources.attribute(address, name)
     }
 }
 
 /// Returns the schema of a type if it lists all attributes of its resources. A custom resource gets them from its
 /// handler, and those of a nested stack are its outputs.
-fn schema_with_attributes(type_name: &str) -> Option<Cow<'static, schema::TypeSchema>> {
-    let is_nested = [APPLICATION, NESTED].contains(&type_name);
+fn schema_with_attributes(type_name: &ResourceType) -> Option<Cow<'static, schema::TypeSchema>> {
+    let is_nested = [APPLICATION, NESTED].contains(&type_name.as_str());
     let others = is_nested || schema::is_custom(type_name) || schema::is_expanded(type_name);
     if others { None } else { schema::lookup(type_name) }
 }

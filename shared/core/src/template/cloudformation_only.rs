@@ -14,6 +14,7 @@ use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::Resource;
+use crate::name::{LogicalId, ResourceType};
 use crate::resource_types::{self, facts};
 
 pub use crate::resource_types::{APPLICATION, WAIT_CONDITION};
@@ -35,7 +36,7 @@ pub const STACK_NAME: &str = "StackName";
 pub const STACK_PREFIX: &str = "cdkd-resource-";
 
 /// Whether resources of a type can have such attributes.
-pub fn may_have_attributes(type_name: &str) -> bool {
+pub fn may_have_attributes(type_name: &ResourceType) -> bool {
     let facts = facts(type_name);
     facts.acts_on_any_policy
         || facts.may_wait_for_signals
@@ -59,7 +60,10 @@ pub fn is_supported_macro(name: &str) -> bool {
 }
 
 /// Returns the property for which a resource needs a macro, and how the names of its versions begin.
-pub(super) fn needed_macro(type_name: &str, properties: &Value) -> Option<(&'static str, &'static str)> {
+pub(super) fn needed_macro(
+    type_name: &ResourceType,
+    properties: &Value,
+) -> Option<(&'static str, &'static str)> {
     facts(type_name).needed_macro.filter(|(property, _)| properties.get(property).is_some())
 }
 
@@ -67,7 +71,7 @@ pub(super) fn needed_macro(type_name: &str, properties: &Value) -> Option<(&'sta
 pub fn find_resource_with_macro(template: &Value) -> Option<&str> {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
     let is_made = |resource: &Value| {
-        needed_macro(resource["Type"].as_str().unwrap_or_default(), &resource["Properties"]).is_some()
+        needed_macro(&resource["Type"].as_str().unwrap_or_default().into(), &resource["Properties"]).is_some()
     };
     resources.find(|(_, resource)| is_made(resource)).map(|(logical_id, _)| logical_id.as_str())
 }
@@ -82,7 +86,7 @@ pub(super) fn missing_macro(resource: &Resource) -> Option<(&'static str, &'stat
 }
 
 /// Whether a resource with these properties needs a single-resource stack because of its attributes.
-pub fn is_needed(type_name: &str, properties: &Value) -> bool {
+pub fn is_needed(type_name: &ResourceType, properties: &Value) -> bool {
     may_have_attributes(type_name) && ATTRIBUTES.iter().any(|name| properties.get(name).is_some())
 }
 
@@ -93,7 +97,7 @@ pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> 
 }
 
 /// Removes the attributes from resources that CloudFormation has created.
-pub(super) fn remove_attributes(resources: &mut IndexMap<String, Resource>) {
+pub(super) fn remove_attributes(resources: &mut IndexMap<LogicalId, Resource>) {
     for resource in resources.values_mut() {
         resource.creation_policy = Value::Null;
         resource.update_policy = Value::Null;
@@ -101,7 +105,7 @@ pub(super) fn remove_attributes(resources: &mut IndexMap<String, Resource>) {
 }
 
 /// Writes the macro that a resource needs among its properties. `macros` are those of the template.
-pub(super) fn note_macros(resources: &mut IndexMap<String, Resource>, macros: &[String]) {
+pub(super) fn note_macros(resources: &mut IndexMap<LogicalId, Resource>, macros: &[String]) {
     for resource in resources.values_mut() {
         let Some((_, prefix)) = needed_macro(&resource.type_name, &resource.properties) else { continue };
         if let Some(name) = macros.iter().find(|name| name.starts_with(prefix)) {
@@ -111,7 +115,7 @@ pub(super) fn note_macros(resources: &mut IndexMap<String, Resource>, macros: &[
 }
 
 /// Moves the attributes that only CloudFormation carries out to the properties. `stack` is the name of the stack.
-pub(super) fn move_attributes(resources: &mut IndexMap<String, Resource>, stack: &str) {
+pub(super) fn move_attributes(resources: &mut IndexMap<LogicalId, Resource>, stack: &str) {
     let known_to_instances = instances::prepare(resources, stack);
     for (id, resource) in resources {
         let is_known = known_to_instances.contains(id);

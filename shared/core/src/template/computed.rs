@@ -14,6 +14,7 @@ use super::evaluate::evaluate;
 use super::loops::{LANGUAGE_EXTENSIONS, any_map};
 use super::{BoundParameters, Lookups, PseudoParameters, Scope, Template, conditions};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::LogicalId;
 use crate::value::Node;
 
 /// The attributes of a resource that may be computed.
@@ -98,7 +99,7 @@ impl Template {
         for (logical_id, resource) in
             document.get_mut("Resources").and_then(Value::as_object_mut).into_iter().flatten()
         {
-            let at = self.properties_place(logical_id);
+            let at = self.properties_place(&LogicalId::unchecked(logical_id));
             // This starts inside of `Properties`, because a resource whose only property is called `Ref` has
             // no computed name.
             if let Some(Value::Object(properties)) = resource.get_mut("Properties") {
@@ -302,7 +303,7 @@ mod tests {
         let graph = dependencies(&template, &IndexMap::new()).unwrap();
         assert_eq!(
             (&graph["SubA"], &graph["SubB"]),
-            (&vec!["TopicA".to_owned()], &vec!["TopicB".to_owned()])
+            (&vec!["TopicA".parse().unwrap()], &vec!["TopicB".parse().unwrap()])
         );
         assert_eq!(template.outputs["O"].export_name, Some(json!({"Ref": "One"})));
         // Without the transform a computed name is refused, but a property may be called `Ref`.

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::sub::{self, SubPart};
+use crate::address::{nested_name, split_parent};
 use crate::resource_types::{CFN_JSON, companion};
 use crate::schema::{self, PropertyPath};
-use crate::state::tree::{NESTED, id, parts};
+use crate::state::tree::NESTED;
 
 /// Templates by the names of their stacks. A nested stack is called `Parent~LogicalId`.
 pub type Templates<'t> = BTreeMap<String, &'t Value>;
@@ -183,12 +184,13 @@ impl<'t> Search<'t> {
         let attribute = attribute.unwrap_or_default();
         match resource["Type"].as_str() {
             None => {
-                let (parent, nested) = parts(stack);
+                // The name is that of a parameter, whose value the parent passes.
+                let Some((parent, nested)) = split_parent(stack) else { return };
                 let given = &self.template(parent)["Resources"][nested]["Properties"]["Parameters"];
                 self.visit(parent, &given[logical_id]);
             }
             Some(NESTED) => {
-                self.visit_output(&id(stack, logical_id), attribute.trim_start_matches("Outputs."));
+                self.visit_output(&nested_name(stack, logical_id), attribute.trim_start_matches("Outputs."));
             }
             Some(type_name) if schema::is_custom(type_name) => {
                 // These handlers of CDK only repeat their properties.
@@ -212,7 +214,7 @@ mod tests {
     fn sources(templates: &[(&str, &Value)]) -> Vec<String> {
         let templates = templates.iter().map(|(name, template)| ((*name).to_owned(), *template)).collect();
         let found = find(&templates, &[], &|_, _| true).into_iter();
-        found.map(|name| id(&name.source.stack, &name.source.logical_id)).collect()
+        found.map(|name| nested_name(&name.source.stack, &name.source.logical_id)).collect()
     }
 
     fn table(property: &str, value: &Value) -> Value {

@@ -9,6 +9,7 @@ use super::path::Path;
 use super::text::TextBuilder;
 use super::{Resource, Scope};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::LogicalId;
 use crate::secrets::dynamic_reference;
 use crate::value::{Node, Text};
 
@@ -25,7 +26,7 @@ pub fn evaluate(expression: &Value, scope: &Scope<'_>, place: &TemplateLocation)
 }
 
 /// Evaluates all properties of a resource to a [`Node::Map`].
-pub fn properties(logical_id: &str, resource: &Resource, scope: &Scope<'_>) -> Result<Node> {
+pub fn properties(logical_id: &LogicalId, resource: &Resource, scope: &Scope<'_>) -> Result<Node> {
     let place = scope.template.properties_place(logical_id);
     match &resource.properties {
         // A resource whose only property is called `Ref` is not a function call.
@@ -237,7 +238,7 @@ mod tests {
             "B": {"Properties": {"Name": {"Fn::GetAtt": ["A", "Gone"]}}},
             "C": {},
         }}));
-        let of = |id: &str| properties(id, &stack.template.resources[id], &stack.scope());
+        let of = |id: &str| properties(&id.parse().unwrap(), &stack.template.resources[id], &stack.scope());
         assert_eq!(of("A").unwrap().stored().unwrap(), json!({"Ref": "eu-west-1"}));
         assert_eq!(of("C").unwrap(), Node::Map(IndexMap::new()));
         let error = of("B").unwrap_err();
@@ -287,7 +288,7 @@ mod tests {
             stack.template.resources["Topic"].properties = json!({ "P": expression });
             if stack.check().is_ok() {
                 let resource = &stack.template.resources["Topic"];
-                let node = properties("Topic", resource, &stack.scope());
+                let node = properties(&"Topic".parse().unwrap(), resource, &stack.scope());
                 // `check` cannot know that some attributes of the sample are lists.
                 prop_assert!(node.is_ok() || expression.to_string().contains("GetAtt"), "{:?}", node);
             }

@@ -8,6 +8,7 @@ use super::analyzer::{Analyzer, Context};
 use super::path::Path;
 use super::{Resource, Template, holds};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::LogicalId;
 
 /// Returns the dependencies of each resource whose condition is true. Resources and dependencies are in
 /// template order.
@@ -21,7 +22,7 @@ use crate::error::{Code, Error, Result, TemplateLocation};
 pub fn dependencies(
     template: &Template,
     conditions: &IndexMap<String, bool>,
-) -> Result<IndexMap<String, Vec<String>>> {
+) -> Result<IndexMap<LogicalId, Vec<LogicalId>>> {
     let mut graph = Graph::default();
     for (logical_id, resource) in template.active_resources(conditions) {
         let place = template.properties_place(logical_id);
@@ -46,7 +47,7 @@ pub fn dependencies(
 #[derive(Default)]
 pub(super) struct Graph<'t> {
     /// The dependencies by logical id, as positions of resources in the template.
-    edges: IndexMap<&'t str, Vec<usize>>,
+    edges: IndexMap<&'t LogicalId, Vec<usize>>,
 }
 
 impl<'t> Graph<'t> {
@@ -55,8 +56,8 @@ impl<'t> Graph<'t> {
         &mut self,
         template: &Template,
         conditions: &IndexMap<String, bool>,
-        logical_id: &'t str,
-        references: &[&str],
+        logical_id: &'t LogicalId,
+        references: &[&LogicalId],
     ) {
         let explicit = template.resources.get(logical_id).map(|resource| resource.depends_on.iter());
         let explicit = explicit
@@ -66,7 +67,7 @@ impl<'t> Graph<'t> {
             .filter(|target| exists(template, conditions, target));
         let mut positions: Vec<usize> = references
             .iter()
-            .copied()
+            .map(|logical_id| logical_id.as_str())
             .chain(explicit)
             .filter_map(|target| template.resources.get_index_of(target))
             .collect();
@@ -77,7 +78,8 @@ impl<'t> Graph<'t> {
 
     /// Returns an error that names a circular dependency, if there is one.
     pub fn circle_error(&self, template: &'t Template) -> Option<Error> {
-        let circle = find_circle(template, &self.edges)?;
+        let circle: Vec<&str> =
+            find_circle(template, &self.edges)?.into_iter().map(LogicalId::as_str).collect();
         let place = TemplateLocation::stack(template.stack.as_str());
         let place = circle.first().map_or(place.clone(), |first| place.at(*first));
         let message = format!("resources depend on each other in a cycle: {}", circle.join(" → "));
@@ -102,16 +104,19 @@ fn exists(template: &Template, conditions: &IndexMap<String, bool>, logical_id: 
 }
 
 /// Finds a circular dependency. Returns its logical ids in order, with the first one again at the end.
-fn find_circle<'t>(template: &'t Template, graph: &IndexMap<&'t str, Vec<usize>>) -> Option<Vec<&'t str>> {
-    let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name.as_str());
+fn find_circle<'t>(
+    template: &'t Template,
+    graph: &IndexMap<&'t LogicalId, Vec<usize>>,
+) -> Option<Vec<&'t LogicalId>> {
+    let name = |position: usize| template.resources.get_index(position).map(|(name, _)| name);
     // This is a depth-first search. It does not use recursion, because a chain of dependencies may have
     // thousands of resources. The map says of each visited resource whether it is on the current path.
-    let mut on_path: HashMap<&str, bool> = HashMap::new();
+    let mut on_path: HashMap<&LogicalId, bool> = HashMap::new();
     for start in graph.keys() {
         if on_path.contains_key(start) {
             continue;
         }
-        let mut path: Vec<(&str, std::slice::Iter<'_, usize>)> = Vec::new();
+        let mut path: Vec<(&LogicalId, std::slice::Iter<'_, usize>)> = Vec::new();
         let mut next = Some(*start);
         loop {
             if let Some(logical_id) = next.take() {
@@ -148,7 +153,7 @@ mod tests {
 
     /// Returns the dependencies of resource `R`. The template also has the resources `A`, `B` and `C`, the
     /// resource `Off`, whose condition is false, and the parameter `P`.
-    fn dependencies_of(resource: &Value) -> Vec<String> {
+    fn dependencies_of(resource: &Value) -> Vec<LogicalId> {
         let stack = Stack::new(json!({
             "Parameters": {"P": {"Type": "String", "Default": "x"}},
             "Mappings": {"B": {"x": {"A": "y"}}},

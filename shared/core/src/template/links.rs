@@ -14,7 +14,7 @@ use super::{
 };
 use crate::error::TemplateLocation;
 use crate::json::strings;
-use crate::name::{Account, RecordKey};
+use crate::name::{Account, ExportName, RecordKey};
 use crate::resource_types::facts;
 use crate::value::{Node, Reason};
 
@@ -22,9 +22,9 @@ use crate::value::{Node, Reason};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Links {
     /// The names of its exports.
-    pub exports: BTreeSet<String>,
+    pub exports: BTreeSet<ExportName>,
     /// The names of the exports that it imports. They are in the same region as the stack (requirement E32).
-    pub imports: BTreeSet<String>,
+    pub imports: BTreeSet<ExportName>,
     /// The stacks of the same account whose outputs it reads by `Fn::GetStackOutput`.
     pub outputs: BTreeSet<RecordKey>,
     /// Those of other accounts.
@@ -114,8 +114,13 @@ impl Links {
         };
         for (name, output) in &template.outputs {
             if holds(output.condition.as_deref(), conditions) {
-                self.exports
-                    .extend(output.export_name.as_ref().and_then(|expression| text_of(name, expression)));
+                self.exports.extend(
+                    output
+                        .export_name
+                        .as_ref()
+                        .and_then(|expression| text_of(name, expression))
+                        .map(ExportName::from),
+                );
             }
         }
         for (name, resource) in &template.resources {
@@ -146,8 +151,8 @@ mod tests {
         let sources =
             ParameterSources { run: [("Given".to_owned(), json!("g"))].into(), ..Default::default() };
         let Links { exports, imports, outputs, .. } = links(&template(document), &sources, &pseudo());
-        let join = |names: BTreeSet<String>| names.into_iter().collect::<Vec<_>>().join(" ");
-        [join(exports), join(imports), join(outputs.iter().map(ToString::to_string).collect())]
+        let join = |names: BTreeSet<ExportName>| names.into_iter().collect::<Vec<_>>().join(" ");
+        [join(exports), join(imports), join(outputs.iter().map(|read| read.to_string().into()).collect())]
     }
 
     fn importing(argument: &Value) -> Value {

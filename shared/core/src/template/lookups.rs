@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::name::ResourceType;
 use crate::value::{Piece, Secret};
 
 /// A question about the account.
@@ -27,7 +28,7 @@ pub enum Lookup {
     All(String),
     /// An attribute of the resource that a value of an AWS-specific type refers to (`Fn::ValueOf`). The
     /// result is a list of one string, or an empty list if the resource does not have the attribute.
-    Attribute { type_name: String, value: String, attribute: String },
+    Attribute { type_name: ResourceType, value: String, attribute: String },
 }
 
 /// The result of a [`Lookup`].

@@ -214,7 +214,7 @@ impl Expansion<'_> {
             return self.add_error(message, at, form);
         }
         let taken = self.template.parameters.contains_key(&identifier)
-            || self.template.resources.contains_key(&identifier)
+            || self.template.resources.contains_key(identifier.as_str())
             || variables.iter().any(|(outer, _)| *outer == identifier);
         if taken {
             let message = format!(

@@ -67,8 +67,10 @@ pub use rules::TAGS;
 use serde_json::{Map, Value};
 pub use tree::{MovedAssets, NestedStack, OpenedStack, RootStack, StackTree, ValueSources, nest};
 
+use crate::address::ResourceAddress;
 use crate::error::{Result, TemplateLocation};
 use crate::json::strings;
+use crate::name::{LogicalId, ResourceType};
 pub use crate::state::DeletionPolicy;
 use crate::value::Node;
 
@@ -88,7 +90,7 @@ pub struct Template {
     pub conditions: IndexMap<String, Value>,
     /// The names of the macros that the template uses; [`check()`] refuses those that are not supported.
     pub transform: Vec<String>,
-    pub resources: IndexMap<String, Resource>,
+    pub resources: IndexMap<LogicalId, Resource>,
     pub outputs: IndexMap<String, Output>,
     /// The whole document, if it has loops, computed names or computed policies. The other fields lack what
     /// these produce until [`Template::expand`] has evaluated them.
@@ -100,11 +102,8 @@ impl Template {
     pub fn active_resources<'t>(
         &'t self,
         conditions: &'t IndexMap<String, bool>,
-    ) -> impl Iterator<Item = (&'t str, &'t Resource)> {
-        self.resources
-            .iter()
-            .filter(|(_, resource)| holds(resource.condition.as_deref(), conditions))
-            .map(|(logical_id, resource)| (logical_id.as_str(), resource))
+    ) -> impl Iterator<Item = (&'t LogicalId, &'t Resource)> {
+        self.resources.iter().filter(|(_, resource)| holds(resource.condition.as_deref(), conditions))
     }
 
     /// Whether the template refers to a parameter outside of the section `Rules`.
@@ -123,11 +122,11 @@ impl Template {
     }
 
     /// Returns the place of a resource's properties, for errors.
-    fn properties_place(&self, logical_id: &str) -> TemplateLocation {
-        let segments = ["Resources", logical_id, "Properties"];
+    fn properties_place(&self, logical_id: &LogicalId) -> TemplateLocation {
+        let segments = ["Resources", logical_id.as_str(), "Properties"];
         TemplateLocation {
             stack: Some(self.stack.clone()),
-            logical_id: Some(logical_id.to_owned()),
+            logical_id: Some(logical_id.into()),
             path: segments.map(str::to_owned).to_vec(),
         }
     }
@@ -145,7 +144,7 @@ fn mentions(expression: &Value, parameter: &str) -> bool {
 /// A resource of a template.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Resource {
-    pub type_name: String,
+    pub type_name: ResourceType,
     /// An object as it is written. The object itself is never a function call, only values in it are.
     pub properties: Value,
     pub depends_on: Vec<String>,
@@ -222,10 +221,10 @@ impl PseudoParameters {
 /// what the current run has deployed so far.
 pub trait Resources {
     /// Returns the value of `Ref`, which is [`Node::Unknown`] as long as the resource does not exist.
-    fn reference(&self, logical_id: &str) -> Node;
+    fn reference(&self, address: &ResourceAddress) -> Node;
 
     /// Returns the value of `Fn::GetAtt`, or an error if the type has no such attribute.
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node>;
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node>;
 }
 
 /// Everything that an expression can refer to.
@@ -267,7 +266,7 @@ mod testing {
 
     use super::*;
     use crate::error::{Code, Error};
-    use crate::name::RecordKey;
+    use crate::name::{ExportName, RecordKey};
     use crate::secrets::dynamic_reference;
     use crate::value::Reason;
 
@@ -288,26 +287,24 @@ mod testing {
     pub struct Recorded;
 
     impl Resources for Recorded {
-        fn reference(&self, logical_id: &str) -> Node {
-            if logical_id.starts_with("New") {
-                Node::Unknown(Reason::Pending { logical_id: logical_id.into(), attribute: None })
+        fn reference(&self, address: &ResourceAddress) -> Node {
+            if address.starts_with("New") {
+                Node::Unknown(Reason::Pending { address: address.clone(), attribute: None })
             } else {
-                Node::text(format!("id-of-{logical_id}"))
+                Node::text(format!("id-of-{address}"))
             }
         }
 
-        fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
+        fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
             match name {
-                "Gone" => {
-                    Err(Error::new(Code::UnresolvedReference, format!("`{logical_id}` has no `{name}`")))
-                }
+                "Gone" => Err(Error::new(Code::UnresolvedReference, format!("`{address}` has no `{name}`"))),
                 "List" => Ok(Node::List(vec![Node::text("one"), Node::text("two")])),
                 "Token" => Ok(Node::text("{{resolve:ssm:/y}}")),
-                _ if logical_id.starts_with("New") => Ok(Node::Unknown(Reason::Pending {
-                    logical_id: logical_id.into(),
+                _ if address.starts_with("New") => Ok(Node::Unknown(Reason::Pending {
+                    address: address.clone(),
                     attribute: Some(name.into()),
                 })),
-                _ => Ok(Node::text(format!("{logical_id}.{name}"))),
+                _ => Ok(Node::text(format!("{address}.{name}"))),
             }
         }
     }
@@ -332,7 +329,7 @@ mod testing {
     }
 
     impl Imports for Published {
-        fn import(&self, export: &str) -> Result<Node> {
+        fn import(&self, export: &ExportName) -> Result<Node> {
             Self::value(export, format!("export-{export}"), format!("import of `{export}`"))
         }
 

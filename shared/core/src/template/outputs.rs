@@ -10,6 +10,7 @@ use super::evaluate::{eval, kind};
 use super::path::Path;
 use super::{Output, Scope, Template, holds};
 use crate::error::{Code, Error, Result, TemplateLocation};
+use crate::name::{ExportName, LogicalId};
 use crate::value::{Node, Piece, Text};
 
 /// An evaluated output.
@@ -19,7 +20,7 @@ pub struct OutputValue {
     pub value: Node,
     /// The name of the export, if the output is exported. An output whose export name contains a secret is
     /// not exported (requirement E3). A literal name is used as it is, even if it looks like a dynamic reference.
-    pub export_name: Option<String>,
+    pub export_name: Option<ExportName>,
     /// An export name that contains a secret, with `***` in the place of the secret, for the warning that the
     /// output is not exported.
     pub masked_export_name: Option<String>,
@@ -54,7 +55,7 @@ pub fn outputs(scope: &Scope<'_>) -> Result<IndexMap<String, OutputValue>> {
 pub fn exported_resources<'t>(
     template: &'t Template,
     conditions: &'t IndexMap<String, bool>,
-) -> BTreeSet<&'t str> {
+) -> BTreeSet<&'t LogicalId> {
     let place = TemplateLocation::stack(template.stack.as_str());
     let mut analyzer = Analyzer::new(template, conditions, Context::Value);
     for output in template.outputs.values() {
@@ -95,7 +96,7 @@ pub(super) fn evaluate_output(
     if export_name.as_deref() == Some("") {
         return Err(refuse(format!("the export name of output `{name}` is empty")));
     }
-    Ok(OutputValue { value: Node::Text(value), export_name, masked_export_name })
+    Ok(OutputValue { value: Node::Text(value), export_name: export_name.map(Into::into), masked_export_name })
 }
 
 /// Evaluates the name of an export, which must be known before the deploy. A literal name is used as it is,
@@ -140,7 +141,7 @@ impl Template {
     pub fn output_references<'t>(
         &'t self,
         conditions: &'t IndexMap<String, bool>,
-    ) -> IndexMap<&'t str, BTreeSet<&'t str>> {
+    ) -> IndexMap<&'t str, BTreeSet<&'t LogicalId>> {
         let place = TemplateLocation::default();
         let root = Path::Root(&place);
         self.outputs
@@ -190,7 +191,7 @@ mod tests {
             let stack = stack(&output);
             let scope = stack.scope();
             let named = exported_resources(scope.template, scope.conditions);
-            assert_eq!(named.into_iter().collect::<Vec<_>>().join(" "), expected, "{output}");
+            assert_eq!(named.into_iter().cloned().collect::<Vec<_>>().join(" "), expected, "{output}");
         }
     }
 
@@ -261,7 +262,11 @@ mod tests {
         for (value, expected) in table {
             let stack = stack(&json!({ "Value": value }));
             let found = stack.template.output_references(&stack.conditions);
-            assert_eq!(found["O"].iter().copied().collect::<Vec<_>>().join(" "), expected, "{value}");
+            assert_eq!(
+                found["O"].iter().copied().cloned().collect::<Vec<_>>().join(" "),
+                expected,
+                "{value}"
+            );
         }
         let off = stack(&json!({"Condition": "Never", "Value": {"Ref": "Topic"}}));
         assert!(off.template.output_references(&off.conditions).is_empty());

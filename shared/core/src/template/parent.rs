@@ -10,6 +10,7 @@ use super::{
     evaluate, reads,
 };
 use crate::error::Result;
+use crate::name::LogicalId;
 use crate::state::tree::NESTED;
 use crate::value::Node;
 
@@ -39,7 +40,7 @@ impl<'a> Parent<'a> {
     }
 
     /// Returns the logical ids of the nested stacks whose conditions are true.
-    pub fn nested_stacks(&self) -> Vec<String> {
+    pub fn nested_stacks(&self) -> Vec<LogicalId> {
         let resources = self.template.active_resources(&self.conditions);
         let nested = resources.filter(|(_, resource)| resource.type_name == NESTED);
         nested.map(|(logical_id, _)| logical_id.to_owned()).collect()
@@ -49,7 +50,7 @@ impl<'a> Parent<'a> {
     ///
     /// # Errors
     /// Returns the errors of the evaluation.
-    pub fn passed(&self, logical_id: &str) -> Result<IndexMap<String, Node>> {
+    pub fn passed(&self, logical_id: &LogicalId) -> Result<IndexMap<String, Node>> {
         match self.property(logical_id, "Parameters", &UnknownImports)? {
             Node::Map(passed) => Ok(passed),
             _ => Ok(IndexMap::new()),
@@ -60,7 +61,7 @@ impl<'a> Parent<'a> {
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
-    pub fn reads_of_url(&self, logical_id: &str) -> Result<Reads> {
+    pub fn reads_of_url(&self, logical_id: &LogicalId) -> Result<Reads> {
         let Some(resource) = self.template.resources.get(logical_id) else { return Ok(Reads::default()) };
         let only_url =
             Resource { properties: json!({ URL: resource.properties[URL] }), ..Resource::default() };
@@ -76,11 +77,11 @@ impl<'a> Parent<'a> {
     ///
     /// # Errors
     /// Returns the errors of the evaluation.
-    pub fn url(&self, logical_id: &str, imports: &dyn Imports) -> Result<Option<String>> {
+    pub fn url(&self, logical_id: &LogicalId, imports: &dyn Imports) -> Result<Option<String>> {
         Ok(self.property(logical_id, URL, imports)?.as_plain().map(str::to_owned))
     }
 
-    fn property(&self, logical_id: &str, name: &str, imports: &dyn Imports) -> Result<Node> {
+    fn property(&self, logical_id: &LogicalId, name: &str, imports: &dyn Imports) -> Result<Node> {
         let Self { template, parameters, pseudo, conditions, lookups } = self;
         let Some(resource) = template.resources.get(logical_id) else { return Ok(Node::NoValue) };
         let scope = Scope {

@@ -14,8 +14,10 @@ use super::intrinsic::DEPLOY_WITH_CLOUDFORMATION;
 use super::loops::{self, LOOP_PREFIX};
 use super::parameters::Parameter;
 use super::{DeletionPolicy, Output, Resource, Template};
+use crate::address::flatten;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::{self, Fault};
+use crate::name::LogicalId;
 
 const SECTIONS: &[&str] = &[
     "AWSTemplateFormatVersion",
@@ -80,7 +82,12 @@ impl Template {
                 "Conditions" => {
                     template.conditions = reader.entries(value, &at, |_, value, _| Some(value));
                 }
-                "Resources" => template.resources = reader.entries(value, &at, Reader::resource),
+                "Resources" => {
+                    // The reader has refused each name that is no logical id.
+                    let resources = reader.entries(value, &at, Reader::resource).into_iter();
+                    template.resources =
+                        resources.map(|(name, resource)| (LogicalId::unchecked(&name), resource)).collect();
+                }
                 "Outputs" => template.outputs = reader.entries(value, &at, Reader::output),
                 // The macro of SAM takes this section away. Until then, it must not hide imports and exports.
                 "Globals" if has_macros => {}
@@ -95,7 +102,7 @@ impl Template {
             remove_attributes(&mut template.resources);
         } else {
             // This is what `AWS::StackName` returns in a nested stack.
-            move_attributes(&mut template.resources, &stack.replace('~', "-"));
+            move_attributes(&mut template.resources, &flatten(stack));
         }
         Ok(template)
     }
@@ -283,7 +290,7 @@ impl Reader {
         for (key, value) in self.object(value, at)? {
             let at = &at.down(key.as_str());
             match key.as_str() {
-                "Type" => resource.type_name = self.string(value, at).unwrap_or_default(),
+                "Type" => resource.type_name = self.string(value, at).unwrap_or_default().into(),
                 "Properties" => {
                     if let Some(name) = value.as_object().and_then(|map| {
                         map.keys().find(|k| k.starts_with("Fn::") && !k.starts_with(LOOP_PREFIX))

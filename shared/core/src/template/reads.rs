@@ -17,7 +17,7 @@ use super::intrinsic::{Function, get_stack_output, import_value};
 use super::path::Path;
 use super::{BoundParameters, Lookups, PseudoParameters, Scope, Template, holds};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::name::{Account, RecordKey, RoleArn};
+use crate::name::{Account, ExportName, RecordKey, RoleArn};
 use crate::value::{Node, Reason, Text};
 
 /// An output of another stack that an `Fn::GetStackOutput` reads.
@@ -65,13 +65,13 @@ pub enum ChangeLikelihood {
 /// `{{resolve:…}}` refers to a secret of the producer or is ordinary text (requirements S6, S15).
 pub trait Imports {
     /// Returns the value of an export of the region of the stack (requirement E32).
-    fn import(&self, export: &str) -> Result<Node>;
+    fn import(&self, export: &ExportName) -> Result<Node>;
 
     /// Returns the value of an output.
     fn output(&self, read: &OutputRead) -> Result<Node>;
 
     /// Returns how likely an earlier stack of this run is to change the export, or `None` if it cannot.
-    fn export_change_likelihood(&self, _export: &str) -> Option<ChangeLikelihood> {
+    fn export_change_likelihood(&self, _export: &ExportName) -> Option<ChangeLikelihood> {
         None
     }
 
@@ -85,7 +85,7 @@ pub trait Imports {
 pub struct NoImports;
 
 impl Imports for NoImports {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         Err(refused(import_value::FUNCTION.name, &format!("export `{export}`")))
     }
 
@@ -103,7 +103,7 @@ fn refused(function: &str, target: &str) -> Error {
 pub(super) struct UnknownImports;
 
 impl Imports for UnknownImports {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(unknown_string(format!("known after the export `{export}` is read")))
     }
 
@@ -121,7 +121,7 @@ fn unknown_string(reason: String) -> Node {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reads {
     /// The exports by name. All of them are in the region of the stack.
-    pub exports: IndexMap<String, Vec<TemplateLocation>>,
+    pub exports: IndexMap<ExportName, Vec<TemplateLocation>>,
     pub outputs: IndexMap<OutputRead, Vec<TemplateLocation>>,
 }
 
@@ -216,7 +216,7 @@ pub(super) struct CrossStackCall<'t> {
 
 /// What a [`CrossStackCall`] reads.
 pub(super) enum ReadTarget {
-    Export(String),
+    Export(ExportName),
     Output(OutputRead),
 }
 
@@ -235,7 +235,7 @@ impl<'t> CrossStackCall<'t> {
         let at = Path::Root(&self.place);
         if self.function.name == import_value::FUNCTION.name {
             let name = import_value::export_name(self.argument, scope, &at);
-            name.map(ReadTarget::Export).map_err(|error| errors.push(error)).ok()
+            name.map(|name| ReadTarget::Export(name.into())).map_err(|error| errors.push(error)).ok()
         } else {
             get_stack_output::output(self.argument, scope, &at, errors).map(ReadTarget::Output)
         }
@@ -394,7 +394,7 @@ mod tests {
             output: "Vpc".into(),
             role: None,
         };
-        let errors = [NoImports.import("X").unwrap_err(), NoImports.output(&read).unwrap_err()];
+        let errors = [NoImports.import(&"X".into()).unwrap_err(), NoImports.output(&read).unwrap_err()];
         let messages = errors.each_ref().map(Error::message);
         assert_eq!(
             messages,

@@ -363,7 +363,7 @@ impl RuleChecker<'_> {
         // make them together.
         let results = values.iter().map(|value| {
             self.lookups.get(Lookup::Attribute {
-                type_name: type_name.to_owned(),
+                type_name: type_name.into(),
                 value: value.clone(),
                 attribute: attribute.to_owned(),
             })

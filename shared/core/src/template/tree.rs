@@ -25,31 +25,31 @@ use super::{
     BoundParameters, Imports, Lookups, OutputValue, ParameterSources, PseudoParameters, Resource, Resources,
     Scope, Template, bind, check, conditions, dependencies, evaluate, holds, outputs, properties,
 };
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json;
-use crate::name::RecordKey;
-use crate::state::tree::{NESTED, id, key_of, parts};
+use crate::name::{ExportName, LogicalId, RecordKey};
+use crate::state::tree::NESTED;
 use crate::value::{Node, Reason};
 
 /// The template of a nested stack, and the stacks that are nested in it, by logical id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NestedStack {
     pub template: Template,
-    pub nested: IndexMap<String, NestedStack>,
+    pub nested: IndexMap<LogicalId, NestedStack>,
 }
 
 /// Arranges the templates of nested stacks as a tree. Each template comes with its path, and parents come
 /// before their children.
-pub fn nest(templates: impl IntoIterator<Item = (String, Template)>) -> IndexMap<String, NestedStack> {
-    let mut roots: IndexMap<String, NestedStack> = IndexMap::new();
+pub fn nest(templates: impl IntoIterator<Item = (StackPath, Template)>) -> IndexMap<LogicalId, NestedStack> {
+    let mut roots: IndexMap<LogicalId, NestedStack> = IndexMap::new();
     for (path, template) in templates {
-        let mut at = &mut roots;
-        let mut segments: Vec<&str> = path.split('~').collect();
-        let logical_id = segments.pop().unwrap_or_default().to_owned();
-        for segment in segments {
-            at = &mut at.entry(segment.to_owned()).or_default().nested;
+        let (parent, logical_id) = path.address().parts();
+        let mut siblings = &mut roots;
+        for segment in parent.segments() {
+            siblings = &mut siblings.entry(segment).or_default().nested;
         }
-        at.insert(logical_id, NestedStack { template, nested: IndexMap::new() });
+        siblings.insert(logical_id, NestedStack { template, nested: IndexMap::new() });
     }
     roots
 }
@@ -91,7 +91,7 @@ pub trait MovedAssets {
 pub struct RootStack<'t> {
     pub key: &'t RecordKey,
     pub template: &'t Template,
-    pub nested: &'t IndexMap<String, NestedStack>,
+    pub nested: &'t IndexMap<LogicalId, NestedStack>,
     pub pseudo: &'t PseudoParameters,
     pub parameters: &'t BoundParameters,
     pub conditions: &'t IndexMap<String, bool>,
@@ -108,10 +108,10 @@ pub struct RootStack<'t> {
 pub struct StackTree<'t> {
     root: RootStack<'t>,
     /// The opened stacks by path. The path of the root is empty.
-    stacks: IndexMap<String, OpenedStack<'t>>,
+    stacks: IndexMap<StackPath, OpenedStack<'t>>,
     /// The stack and the output behind each name that the tree exports. It is empty until all stacks are
     /// open.
-    exports: IndexMap<String, Export>,
+    exports: IndexMap<ExportName, Export>,
     /// How many imports within the tree are being evaluated, each for the value of the one before.
     depth: Cell<usize>,
 }
@@ -120,7 +120,7 @@ pub struct StackTree<'t> {
 pub struct OpenedStack<'t> {
     pub key: RecordKey,
     pub template: Cow<'t, Template>,
-    pub nested: &'t IndexMap<String, NestedStack>,
+    pub nested: &'t IndexMap<LogicalId, NestedStack>,
     pub pseudo: PseudoParameters,
     pub conditions: IndexMap<String, bool>,
 }
@@ -135,7 +135,7 @@ impl<'t> StackTree<'t> {
             pseudo: root.pseudo.clone(),
             conditions: root.conditions.clone(),
         };
-        let stacks = IndexMap::from([(String::new(), stack)]);
+        let stacks = IndexMap::from([(StackPath::ROOT, stack)]);
         Self { root, stacks, exports: IndexMap::new(), depth: Cell::default() }
     }
 
@@ -147,10 +147,10 @@ impl<'t> StackTree<'t> {
     pub fn whole(
         root: RootStack<'t>,
         imports: &dyn Imports,
-        stack_id: impl Fn(&str) -> String,
+        stack_id: impl Fn(&StackPath) -> String,
     ) -> Result<Self> {
         let mut tree = Self::new(root);
-        let mut next = vec![String::new()];
+        let mut next = vec![StackPath::ROOT];
         while let Some(path) = next.pop() {
             next.extend(tree.open(&path, imports, &stack_id)?);
         }
@@ -163,7 +163,7 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::open`].
-    pub fn unread(root: RootStack<'t>, stack_id: impl Fn(&str) -> String) -> Result<Self> {
+    pub fn unread(root: RootStack<'t>, stack_id: impl Fn(&StackPath) -> String) -> Result<Self> {
         Self::whole(root, &UnknownImports, stack_id)
     }
 
@@ -188,23 +188,23 @@ impl<'t> StackTree<'t> {
     /// [`Code::InvalidTemplate`] for a nested stack without a template.
     pub fn open(
         &mut self,
-        path: &str,
+        path: &StackPath,
         imports: &dyn Imports,
-        stack_id: &dyn Fn(&str) -> String,
-    ) -> Result<Vec<String>> {
+        stack_id: &dyn Fn(&StackPath) -> String,
+    ) -> Result<Vec<StackPath>> {
         let stack = self.stack(path)?;
         let mut opened = Vec::new();
         let mut errors = Vec::new();
         for (logical_id, _) in stack.nested_resources() {
-            let path = id(path, logical_id);
+            let path = path.child(logical_id);
             let Some(nested) = stack.nested.get(logical_id) else {
                 errors.push(missing_template(&stack.key, logical_id));
                 continue;
             };
-            let key = key_of(self.root.key, &path);
+            let key = path.record_key(self.root.key);
             let pseudo = PseudoParameters {
                 // Names of resources may contain this name, but no `~` (requirement T11).
-                stack_name: key.stack.as_str().replace('~', "-"),
+                stack_name: key.stack.flattened(),
                 stack_id: stack_id(&path),
                 ..self.root.pseudo.clone()
             };
@@ -230,38 +230,38 @@ impl<'t> StackTree<'t> {
 
     /// Returns the opened stacks with their paths. Parents come before their children, and the path of the
     /// root is empty.
-    pub fn stacks(&self) -> impl Iterator<Item = (&str, &OpenedStack<'t>)> {
-        self.stacks.iter().map(|(path, stack)| (path.as_str(), stack))
+    pub fn stacks(&self) -> impl Iterator<Item = (&StackPath, &OpenedStack<'t>)> {
+        self.stacks.iter()
     }
 
     /// Returns the opened stack at a path.
     ///
     /// # Errors
     /// Returns [`Code::InternalError`] if there is none.
-    pub fn stack(&self, path: &str) -> Result<&OpenedStack<'t>> {
+    pub fn stack(&self, path: &StackPath) -> Result<&OpenedStack<'t>> {
         self.stacks.get(path).ok_or_else(|| {
             Error::new(Code::InternalError, format!("there is no stack `{path}` in {}", self.root.key))
         })
     }
 
     /// Finds a resource and its stack by the id of the resource, such as `Child~Queue`.
-    pub fn resource(&self, id: &str) -> Option<(&OpenedStack<'t>, &Resource)> {
-        let (path, logical_id) = parts(id);
-        let stack = self.stacks.get(path)?;
-        Some((stack, stack.template.resources.get(logical_id)?))
+    pub fn resource(&self, address: &ResourceAddress) -> Option<(&OpenedStack<'t>, &Resource)> {
+        let (path, logical_id) = address.parts();
+        let stack = self.stacks.get(&path)?;
+        Some((stack, stack.template.resources.get(&logical_id)?))
     }
 
     /// Returns the ids that a resource names in `DependsOn`.
-    pub fn depends_on(&self, resource_id: &str) -> Vec<String> {
-        let (path, _) = parts(resource_id);
+    pub fn depends_on(&self, resource_id: &ResourceAddress) -> Vec<ResourceAddress> {
+        let (path, _) = resource_id.parts();
         let named = self.resource(resource_id).map(|(_, resource)| resource.depends_on.iter());
-        named.into_iter().flatten().map(|logical_id| id(path, logical_id)).collect()
+        named.into_iter().flatten().map(|logical_id| path.join(logical_id)).collect()
     }
 
     /// Returns the parameters of the stack at a path. Those of a nested stack get the values that its parent
     /// passes.
-    pub fn parameters(&self, path: &str, known: ValueSources<'_>) -> Result<BoundParameters> {
-        if path.is_empty() {
+    pub fn parameters(&self, path: &StackPath, known: ValueSources<'_>) -> Result<BoundParameters> {
+        if path.is_root() {
             return Ok(self.root.parameters.clone());
         }
         self.bind(path, &self.stack(path)?.template, known)
@@ -284,13 +284,18 @@ impl<'t> StackTree<'t> {
         Ok(names)
     }
 
-    fn bind(&self, path: &str, template: &Template, known: ValueSources<'_>) -> Result<BoundParameters> {
+    fn bind(
+        &self,
+        path: &StackPath,
+        template: &Template,
+        known: ValueSources<'_>,
+    ) -> Result<BoundParameters> {
         let Node::Map(passed) =
             self.property(path, "Parameters", known)?.unwrap_or(Node::Map(IndexMap::new()))
         else {
-            let (parent, logical_id) = parts(path);
+            let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
-            let place = TemplateLocation::stack(self.stack(parent)?.key.stack.as_str()).at(logical_id);
+            let place = TemplateLocation::stack(self.stack(&parent)?.key.stack.as_str()).at(logical_id);
             return Err(Error::new(Code::InvalidTemplate, message).place(&place));
         };
         let mut bound = bind(template, &ParameterSources { passed, ..ParameterSources::default() })?;
@@ -300,22 +305,22 @@ impl<'t> StackTree<'t> {
 
     /// Evaluates a property of the `AWS::CloudFormation::Stack` resource that stands for the nested stack at
     /// a path.
-    fn property(&self, path: &str, name: &str, known: ValueSources<'_>) -> Result<Option<Node>> {
-        let (parent, logical_id) = parts(path);
-        let stack = self.stack(parent)?;
+    fn property(&self, path: &StackPath, name: &str, known: ValueSources<'_>) -> Result<Option<Node>> {
+        let (parent, logical_id) = path.address().parts();
+        let stack = self.stack(&parent)?;
         let Some(expression) =
-            stack.template.resources.get(logical_id).and_then(|resource| resource.properties.get(name))
+            stack.template.resources.get(&logical_id).and_then(|resource| resource.properties.get(name))
         else {
             return Ok(None);
         };
-        let place = stack.template.properties_place(logical_id).down(name);
-        self.scope(parent, known, |scope| evaluate(expression, scope, &place)).map(Some)
+        let place = stack.template.properties_place(&logical_id).down(name);
+        self.scope(&parent, known, |scope| evaluate(expression, scope, &place)).map(Some)
     }
 
     /// Calls `work` with the scope of the stack at a path.
     pub fn scope<T>(
         &self,
-        path: &str,
+        path: &StackPath,
         known: ValueSources<'_>,
         work: impl FnOnce(&Scope<'_>) -> Result<T>,
     ) -> Result<T> {
@@ -337,13 +342,13 @@ impl<'t> StackTree<'t> {
     /// # Errors
     /// Returns the errors of the expressions, and [`Code::UnrewrittenAssetReference`] for a property that
     /// refers to the old location of an asset.
-    pub fn properties(&self, id: &str, known: ValueSources<'_>) -> Result<Node> {
-        let (path, logical_id) = parts(id);
-        let (stack, resource) = self.resource(id).ok_or_else(|| {
-            Error::new(Code::InternalError, format!("{} has no resource `{id}`", self.root.key))
+    pub fn properties(&self, address: &ResourceAddress, known: ValueSources<'_>) -> Result<Node> {
+        let (path, logical_id) = address.parts();
+        let (stack, resource) = self.resource(address).ok_or_else(|| {
+            Error::new(Code::InternalError, format!("{} has no resource `{address}`", self.root.key))
         })?;
-        let properties = self.scope(path, known, |scope| properties(logical_id, resource, scope))?;
-        let place = || stack.template.properties_place(logical_id);
+        let properties = self.scope(&path, known, |scope| properties(&logical_id, resource, scope))?;
+        let place = || stack.template.properties_place(&logical_id);
         // The template itself is not nested too deeply, but the result of evaluated expressions can be.
         if properties.depth() > json::MAX_DEPTH {
             let message = json::too_deep("the value of `Properties`");
@@ -358,7 +363,11 @@ impl<'t> StackTree<'t> {
     /// # Errors
     /// Returns the errors of the expressions, and [`Code::UnrewrittenAssetReference`] for an output that
     /// refers to the old location of an asset.
-    pub fn outputs(&self, path: &str, known: ValueSources<'_>) -> Result<IndexMap<String, OutputValue>> {
+    pub fn outputs(
+        &self,
+        path: &StackPath,
+        known: ValueSources<'_>,
+    ) -> Result<IndexMap<String, OutputValue>> {
         let outputs = self.scope(path, known, outputs)?;
         let stack = self.stack(path)?.key.stack.as_str();
         let check = |(name, output): (&String, &OutputValue)| {
@@ -371,7 +380,7 @@ impl<'t> StackTree<'t> {
     }
 
     /// Returns the outputs of a nested stack as the attributes of its resource: `Outputs.X`.
-    pub fn attributes(&self, path: &str, known: ValueSources<'_>) -> Result<IndexMap<String, Node>> {
+    pub fn attributes(&self, path: &StackPath, known: ValueSources<'_>) -> Result<IndexMap<String, Node>> {
         let outputs = self.outputs(path, known)?;
         let attribute = |name: String| format!("{OUTPUTS_PREFIX}{name}");
         Ok(outputs.into_iter().map(|(name, output)| (attribute(name), output.value)).collect())
@@ -379,11 +388,11 @@ impl<'t> StackTree<'t> {
 
     /// Returns the tags of the stack at a path. A nested stack has the tags of its parent, except those that
     /// its own resource replaces (requirement T12).
-    pub fn tags(&self, path: &str, known: ValueSources<'_>) -> Result<Map<String, Value>> {
-        if path.is_empty() {
+    pub fn tags(&self, path: &StackPath, known: ValueSources<'_>) -> Result<Map<String, Value>> {
+        if path.is_root() {
             return Ok(self.root.tags.clone());
         }
-        let mut tags = self.tags(parts(path).0, known)?;
+        let mut tags = self.tags(&path.address().stack(), known)?;
         let own = self.property(path, "Tags", known)?.map(|tags| tags.preview());
         for tag in own.iter().filter_map(Value::as_array).flatten() {
             if let Some(name) = tag["Key"].as_str() {
@@ -398,11 +407,11 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns [`Code::CircularDependency`] if there is a circle.
-    pub fn dependencies(&self) -> Result<IndexMap<String, Vec<String>>> {
-        let mut all: IndexMap<String, Vec<String>> = IndexMap::new();
+    pub fn dependencies(&self) -> Result<IndexMap<ResourceAddress, Vec<ResourceAddress>>> {
+        let mut all: IndexMap<ResourceAddress, Vec<ResourceAddress>> = IndexMap::new();
         for (path, stack) in &self.stacks {
             for (logical_id, needs) in dependencies(&stack.template, &stack.conditions)? {
-                all.insert(id(path, &logical_id), needs.iter().map(|need| id(path, need)).collect());
+                all.insert(path.join(&logical_id), needs.iter().map(|need| path.join(need)).collect());
             }
         }
         for (importer, exporter) in self.imports_within()? {
@@ -419,7 +428,7 @@ impl<'t> StackTree<'t> {
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
-    pub fn reads(&self, path: &str, known: ValueSources<'_>) -> Result<Reads> {
+    pub fn reads(&self, path: &StackPath, known: ValueSources<'_>) -> Result<Reads> {
         let stack = self.stack(path)?;
         let bound = self.parameters(path, ValueSources::before(known.imports))?;
         let mut reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
@@ -432,7 +441,7 @@ impl<'t> StackTree<'t> {
     /// # Errors
     /// Returns the errors of [`check()`] for all stacks at once.
     pub fn check(&self, known: ValueSources<'_>) -> Result<()> {
-        let check_stack = |path: &str, stack: &OpenedStack<'_>| {
+        let check_stack = |path: &StackPath, stack: &OpenedStack<'_>| {
             let bound = self.parameters(path, ValueSources::before(known.imports))?;
             check(&stack.template, &bound, &stack.conditions, &stack.pseudo, self.root.lookups)
         };
@@ -440,10 +449,10 @@ impl<'t> StackTree<'t> {
     }
 
     /// Evaluates the attribute `Outputs.X` of the nested stack at a path.
-    fn nested_output(&self, path: &str, attribute: &str, known: ValueSources<'_>) -> Result<Node> {
-        let logical_id = parts(path).1;
+    fn nested_output(&self, path: &StackPath, attribute: &str, known: ValueSources<'_>) -> Result<Node> {
+        let logical_id = path.address().logical_id();
         let Some(stack) = self.stacks.get(path) else {
-            return Ok(pending(path, Some(attribute)));
+            return Ok(pending(&path.address(), Some(attribute)));
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
         let found = stack.template.outputs.get(name);
@@ -459,12 +468,12 @@ impl<'t> StackTree<'t> {
     }
 
     /// Evaluates one output of the stack at a path.
-    pub fn output_value(&self, path: &str, name: &str, known: ValueSources<'_>) -> Result<Node> {
+    pub fn output_value(&self, path: &StackPath, name: &str, known: ValueSources<'_>) -> Result<Node> {
         self.nested_output(path, &format!("{OUTPUTS_PREFIX}{name}"), known)
     }
 
     /// Evaluates the value of an output, which is always text.
-    fn output(&self, path: &str, name: &str, value: &Value, known: ValueSources<'_>) -> Result<Node> {
+    fn output(&self, path: &StackPath, name: &str, value: &Value, known: ValueSources<'_>) -> Result<Node> {
         let stack = self.stack(path)?.key.stack.as_str();
         let place = TemplateLocation::stack(stack).down("Outputs").down(name).down("Value");
         let node = self.scope(path, known, |scope| evaluate(value, scope, &place))?;
@@ -480,13 +489,13 @@ const OUTPUTS_PREFIX: &str = "Outputs.";
 
 impl OpenedStack<'_> {
     /// Returns the resources of this stack that are nested stacks and whose condition is true.
-    pub fn nested_resources(&self) -> impl Iterator<Item = (&str, &Resource)> {
+    pub fn nested_resources(&self) -> impl Iterator<Item = (&LogicalId, &Resource)> {
         self.template.active_resources(&self.conditions).filter(|(_, resource)| resource.type_name == NESTED)
     }
 }
 
 /// Returns the error for a nested stack whose template is not in the cloud assembly.
-fn missing_template(key: &RecordKey, logical_id: &str) -> Error {
+fn missing_template(key: &RecordKey, logical_id: &LogicalId) -> Error {
     Error::new(
         Code::InvalidTemplate,
         format!("the cloud assembly does not contain the template of nested stack `{logical_id}`, and its `TemplateURL` is not known before the deploy"),
@@ -498,7 +507,7 @@ fn missing_template(key: &RecordKey, logical_id: &str) -> Error {
 /// The resources of one stack of the tree, by their logical ids.
 struct StackResources<'r, 't> {
     tree: &'r StackTree<'t>,
-    path: &'r str,
+    path: &'r StackPath,
     known: ValueSources<'r>,
 }
 
@@ -512,21 +521,21 @@ impl StackResources<'_, '_> {
 }
 
 impl Resources for StackResources<'_, '_> {
-    fn reference(&self, logical_id: &str) -> Node {
-        let id = id(self.path, logical_id);
-        if !self.is_nested(logical_id) {
+    fn reference(&self, address: &ResourceAddress) -> Node {
+        let id = self.path.join(address);
+        if !self.is_nested(address) {
             return self.known.resources.reference(&id);
         }
-        match self.tree.stacks.get(&id) {
+        match self.tree.stacks.get(&id.nested_stack()) {
             Some(stack) => Node::text(stack.pseudo.stack_id.as_str()),
             None => pending(&id, None),
         }
     }
 
-    fn attribute(&self, logical_id: &str, name: &str) -> Result<Node> {
-        let id = id(self.path, logical_id);
-        if self.is_nested(logical_id) {
-            self.tree.nested_output(&id, name, self.known)
+    fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        let id = self.path.join(address);
+        if self.is_nested(address) {
+            self.tree.nested_output(&id.nested_stack(), name, self.known)
         } else {
             self.known.resources.attribute(&id, name)
         }
@@ -544,7 +553,7 @@ mod tests {
     pub(super) struct Fixture {
         key: RecordKey,
         root: Template,
-        nested: IndexMap<String, NestedStack>,
+        nested: IndexMap<LogicalId, NestedStack>,
         bound: BoundParameters,
         conditions: IndexMap<String, bool>,
         pseudo: PseudoParameters,
@@ -554,12 +563,12 @@ mod tests {
     }
 
     /// Reads nested stacks from `{logical id: {template, nested}}`.
-    fn nested(documents: &Value) -> IndexMap<String, NestedStack> {
+    fn nested(documents: &Value) -> IndexMap<LogicalId, NestedStack> {
         let all = documents.as_object().cloned().unwrap_or_default();
         all.into_iter()
             .map(|(logical_id, document)| {
                 let template = template(document["template"].clone());
-                (logical_id, NestedStack { template, nested: nested(&document["nested"]) })
+                (logical_id.parse().unwrap(), NestedStack { template, nested: nested(&document["nested"]) })
             })
             .collect()
     }
@@ -671,7 +680,7 @@ mod tests {
     fn values_pass_down_as_parameters_and_up_as_outputs() {
         let fixture = three_levels();
         let tree = fixture.tree().unwrap();
-        let stored = |id: &str| tree.properties(id, ALL).unwrap().preview();
+        let stored = |id: &str| tree.properties(&id.into(), ALL).unwrap().preview();
         assert_eq!(stored("Child~Queue"), json!({"A": "Topic.Arn"}));
         assert_eq!(
             stored("Child~Grand~Queue"),
@@ -687,7 +696,7 @@ mod tests {
                 "New": "Child~Grand~NewTopic.Arn",
             })
         );
-        let attributes = tree.attributes("Child", ALL).unwrap();
+        let attributes = tree.attributes(&"Child".into(), ALL).unwrap();
         assert_eq!(attributes.keys().collect::<Vec<_>>(), ["Outputs.Url", "Outputs.New"]);
         assert_eq!(tree.check(ValueSources::nothing()), Ok(()));
         let needs = tree.dependencies().unwrap();
@@ -706,7 +715,7 @@ mod tests {
             }}}),
         );
         let tree = fixture.tree().unwrap();
-        let bound = tree.parameters("Child", ALL).unwrap();
+        let bound = tree.parameters(&"Child".into(), ALL).unwrap();
         let Node::List(items) = &bound.values["List"] else { panic!("a list") };
         let secrets: Vec<usize> = items.iter().map(|item| item.secrets().len()).collect();
         assert_eq!(secrets, [0, 1]);
@@ -717,7 +726,7 @@ mod tests {
     fn s13_a_secret_is_passed_to_a_nested_stack_as_its_reference() {
         let fixture = three_levels();
         let tree = fixture.tree().unwrap();
-        let bound = tree.parameters("Child~Grand", ALL).unwrap();
+        let bound = tree.parameters(&"Child~Grand".into(), ALL).unwrap();
         assert_eq!(bound.values["Secret"].secrets().len(), 1);
         assert_eq!(bound.stored()["Secret"], "{{resolve:secretsmanager:s}}");
         assert_eq!(bound.stored()["List"], json!(["a", "Topic.Arn"]));
@@ -728,7 +737,7 @@ mod tests {
         let mut fixture = three_levels();
         fixture.root.resources["Child"].properties["Tags"] = json!([{"Key": "stage", "Value": "own"}]);
         let tree = fixture.tree().unwrap();
-        let tags = Value::Object(tree.tags("Child~Grand", ALL).unwrap());
+        let tags = Value::Object(tree.tags(&"Child~Grand".into(), ALL).unwrap());
         assert_eq!(tags, json!({"team": "web", "stage": "own"}));
     }
 
@@ -743,7 +752,7 @@ mod tests {
         );
         let tree = fixture.tree().unwrap();
         assert_eq!(tree.stacks().map(|(path, _)| path).collect::<Vec<_>>(), [""]);
-        assert!(tree.resource("Child~Q").is_none());
+        assert!(tree.resource(&"Child~Q".into()).is_none());
     }
 
     #[test]
@@ -771,10 +780,10 @@ mod tests {
         let fixture = with_parameters(&json!({"Name": "n"}));
         let tree = fixture.tree().unwrap();
         for attribute in ["Outputs.Urk", "Url", "Outputs.Off"] {
-            let error = tree.nested_output("Child", attribute, ALL).unwrap_err();
+            let error = tree.nested_output(&"Child".into(), attribute, ALL).unwrap_err();
             assert_eq!(error.code(), Code::UnresolvedReference);
         }
-        let error = tree.nested_output("Child", "Outputs.Urk", ALL).unwrap_err();
+        let error = tree.nested_output(&"Child".into(), "Outputs.Urk", ALL).unwrap_err();
         assert_eq!(error.hint_text(), Some("did you mean `Outputs.Url`?"));
     }
 }

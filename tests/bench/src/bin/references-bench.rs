@@ -13,7 +13,7 @@ use cdkd_aws::references::View;
 use cdkd_aws::{Invocation, settings};
 use cdkd_bench::records::{self, AT_ONCE, OUTPUTS, PRODUCERS, REGION, export, key, producer_of};
 use cdkd_bench::{resident, told};
-use cdkd_core::name::RecordKey;
+use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::references::{extract, index};
@@ -88,7 +88,7 @@ impl Bench {
     async fn import(&self) -> Result<(), StartupError> {
         let own = RecordKey::parse("Consumer", REGION).map_err(|error| told(&error))?;
         let names = (0..PRODUCERS).flat_map(|number| (0..OUTPUTS).map(move |output| export(number, output)));
-        let exports: IndexMap<String, Vec<_>> = names.map(|name| (name, Vec::new())).collect();
+        let exports: IndexMap<ExportName, Vec<_>> = names.map(|name| (name.into(), Vec::new())).collect();
         let reads = Reads { exports, ..Reads::default() };
         let view = View::new(&self.invocation);
         let imported = view.import(&own, &reads, &PlannedStacks::default(), &DroppedExports::default()).await;

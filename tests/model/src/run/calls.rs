@@ -1,5 +1,6 @@
 //! The calls that bring the resources of a stack to its template.
 
+use cdkd_core::address::ResourceAddress;
 use cdkd_core::protocol::call::{Request, TimeBudget};
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
@@ -23,15 +24,14 @@ impl Run {
         }
     }
 
-    fn call(logical_id: &str, operation: Operation, body: Value, then: Vec<Change>) -> Request {
-        let type_name = if tree::parts(logical_id).1 == Q { QUEUE } else { PARAMETER };
-        Request { body, ..Request::new(operation, logical_id, type_name, then) }
+    fn call(logical_id: &ResourceAddress, operation: Operation, body: Value, then: Vec<Change>) -> Request {
+        let type_name = if logical_id.logical_id() == Q { QUEUE } else { PARAMETER };
+        Request { body, ..Request::new(operation, logical_id, &type_name.into(), then) }
     }
 
     pub(super) fn next_apply(&mut self) -> Option<Request> {
         let template = self.template();
-        let put =
-            |logical_id: &str, state: ResourceState| Change::Put { logical_id: logical_id.to_owned(), state };
+        let put = |logical_id: &str, state: ResourceState| Change::Put { address: logical_id.into(), state };
         if let Some(wanted) = template.queue {
             let id = template.queue_id();
             let before = self.record().resource(&id);
@@ -40,7 +40,7 @@ impl Run {
                 state.set_properties(json!({ "VisibilityTimeout": wanted }));
                 let body = state.properties().clone();
                 let mut then = vec![put(&id, state)];
-                let later = |state| Change::Later(PendingDelete { logical_id: id.clone(), state });
+                let later = |state| Change::Later(PendingDelete { logical_id: id.to_string(), state });
                 then.extend(before.map(later));
                 return Some(Self::call(&id, Operation::Create, body, then));
             }
@@ -58,7 +58,7 @@ impl Run {
             Some(before) => {
                 let patch = json!([{ "op": "add", "path": "/Value", "value": value }]);
                 let mut request = Self::call(&id, Operation::Update, patch, vec![put(&id, state)]);
-                request.identifier = Some(before.physical_id().to_owned());
+                request.identifier = Some(before.physical_id().into());
                 Some(request)
             }
         }
@@ -82,12 +82,13 @@ impl Run {
             (id == queue && (template.queue.is_some() || is_retired))
                 || (id == parameter && template.import.is_some())
         };
-        let unwanted = |(id, state): &(&str, &ResourceState)| !wanted(id) && state.resource_type() != NESTED;
-        let state = record.resources().find(unwanted).map(|(id, state)| (id.to_owned(), state));
-        let state = state.map(|(id, state)| gone(&id, state, Change::Remove { logical_id: id.clone() }));
+        let unwanted =
+            |(id, state): &(&ResourceAddress, &ResourceState)| !wanted(id) && state.resource_type() != NESTED;
+        let state = record.resource_states().find(unwanted).map(|(id, state)| (id.to_owned(), state));
+        let state = state.map(|(id, state)| gone(&id, state, Change::Remove { address: id.clone().into() }));
         let (logical_id, identifier, then) = waiting.or(state)?;
-        let mut request = Self::call(&logical_id, Operation::Delete, Value::Null, vec![then]);
-        request.identifier = Some(identifier);
+        let mut request = Self::call(&logical_id.as_str().into(), Operation::Delete, Value::Null, vec![then]);
+        request.identifier = Some(identifier.into());
         Some(request)
     }
 }

@@ -11,7 +11,8 @@ mod requests;
 
 use std::collections::BTreeMap;
 
-use cdkd_core::name::RecordKey;
+use cdkd_core::address::{ResourceAddress, StackPath};
+use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::call::{Call, Recover};
 use cdkd_core::protocol::fence::{Append, Close, Enter, JournalRemainder, TakeOver};
@@ -74,16 +75,16 @@ pub struct Template {
 
 impl Template {
     /// Returns the path of the stack that contains the resources.
-    const fn path(&self) -> &'static str {
-        if self.nested { "N" } else { "" }
+    fn path(&self) -> StackPath {
+        if self.nested { "N".into() } else { StackPath::ROOT }
     }
 
-    fn queue_id(&self) -> String {
-        tree::id(self.path(), Q)
+    fn queue_id(&self) -> ResourceAddress {
+        self.path().join(Q)
     }
 
-    fn parameter_id(&self) -> String {
-        tree::id(self.path(), R)
+    fn parameter_id(&self) -> ResourceAddress {
+        self.path().join(R)
     }
 }
 
@@ -180,7 +181,7 @@ struct Part {
     ended: bool,
     begun: Option<Print<Begun>>,
     /// The exports that have to stay until the clean-up.
-    held: Vec<String>,
+    held: Vec<ExportName>,
     planned: Option<Print<Planned>>,
     clean_up: CleanUpState,
     /// What an abort of the stack keeps.
@@ -226,9 +227,9 @@ struct Memory {
     until: Option<i64>,
     intents: u64,
     /// The records by path, as they were read.
-    read: BTreeMap<String, Print<Record>>,
+    read: BTreeMap<StackPath, Print<Record>>,
     /// The records by path, as they were last read or written. The next writes are conditional on them.
-    stored: BTreeMap<String, Print<Record>>,
+    stored: BTreeMap<StackPath, Print<Record>>,
     records: Option<Print<StackRecords>>,
     /// Whether nothing is left of the stack, so that its records are deleted.
     gone: bool,
@@ -511,7 +512,7 @@ impl Run {
                 let looked = looked.into_iter().next().unwrap_or_default();
                 if let Some(planned) = &mut self.part_mut().planned {
                     let plan = &mut planned.change().plan;
-                    plan.replaced = looked.replaced;
+                    plan.exports_of_replaced = looked.replaced;
                     plan.untraced = looked.untraced.unwrap_or_else(|| plan.untraced.clone());
                 }
             }
@@ -610,8 +611,12 @@ impl Run {
     }
 
     /// Returns the exports that stay until the clean-up.
-    fn held(&self) -> Vec<String> {
-        self.part().planned.as_ref().map(|planned| planned.plan.held.clone()).unwrap_or_default()
+    fn held(&self) -> Vec<ExportName> {
+        self.part()
+            .planned
+            .as_ref()
+            .map(|planned| planned.plan.exports_kept_until_clean_up.clone())
+            .unwrap_or_default()
     }
 
     fn template(&self) -> Template {

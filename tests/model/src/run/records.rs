@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::error::TemplateLocation;
 use cdkd_core::plan::provenance::fingerprint;
 use cdkd_core::plan::{self, Exposure, Operation, Phase, Plan, Step};
@@ -64,16 +65,17 @@ impl Run {
 
     /// Returns the records in S3 by path: that of the root, and those of nested stacks that have a resource state or
     /// whose state the journal has removed.
-    fn documents(&self, world: &World, changes: &[Change]) -> BTreeMap<String, Print<Record>> {
+    fn documents(&self, world: &World, changes: &[Change]) -> BTreeMap<StackPath, Print<Record>> {
         let there = world.records.iter().filter_map(|(key, record)| {
-            let path = if key == self.key() { Some("") } else { tree::path_of(self.key(), key) };
-            Some((path?.to_owned(), record))
+            let path =
+                if key == self.key() { Some(StackPath::ROOT) } else { StackPath::below(self.key(), key) };
+            Some((path?, record))
         });
-        let mut documents: BTreeMap<String, Print<Record>> =
+        let mut documents: BTreeMap<StackPath, Print<Record>> =
             there.map(|(path, record)| (path, record.clone())).collect();
         let record = StackRecords::new(self.key(), contents(&documents)).record;
         let mut known = journal::nested_paths(&record, changes);
-        known.extend(journal::removed_ids(&record, changes).into_iter().map(str::to_owned));
+        known.extend(journal::removed_ids(&record, changes).into_iter().map(ResourceAddress::nested_stack));
         documents.retain(|path, _| path.is_empty() || known.contains(path));
         documents
     }
@@ -131,7 +133,7 @@ impl Run {
             }
             if let Some(new) = new {
                 world.records.insert(key, new.clone());
-                self.memory.stored.insert(path.clone(), new);
+                self.memory.stored.insert(path.to_string().into(), new);
             } else {
                 world.records.remove(&key);
                 self.memory.stored.remove(&path);
@@ -219,18 +221,21 @@ impl Run {
         world: &mut World,
         switched: Option<Safeguard>,
     ) -> Option<Result<()>> {
-        let wanted = self.template().path().to_owned();
+        let wanted = self.template().path();
         let record = self.record();
         let mut changes = Vec::new();
         for path in tree::paths(record) {
-            let filled = record.resources().any(|(id, _)| tree::is_inside(id, &path))
-                || record.pending_deletes().iter().any(|pending| tree::is_inside(&pending.logical_id, &path));
+            let filled = record.addresses().any(|id| id.is_inside(&path.address()))
+                || record
+                    .pending_deletes()
+                    .iter()
+                    .any(|pending| pending.address().is_inside(&path.address()));
             let unfinished = record.resource(&path).is_some_and(|state| state.is_unfinished());
             if path == wanted && unfinished {
                 let state = ResourceState::new(NESTED, NESTED_ID);
-                changes.push(Change::Put { logical_id: path, state });
+                changes.push(Change::Put { address: path.address(), state });
             } else if path != wanted && !filled {
-                changes.push(Change::Remove { logical_id: path });
+                changes.push(Change::Remove { address: path.address() });
             }
         }
         self.note(world, changes, switched)
@@ -268,7 +273,7 @@ impl Run {
             let record = world.records.get(producer);
             let value = record.and_then(|record| record.export(name));
             let (record, value) = record.zip(value).ok_or_else(|| Error::new(Code::ExportNotFound, *name))?;
-            let provenance = origins::find(record.origins(), name, &value).cloned();
+            let provenance = origins::find(record.origins(), &(*name).into(), &value).cloned();
             let found = FoundValue {
                 producer: producer.clone(),
                 value,
@@ -277,7 +282,7 @@ impl Run {
                 patch: false,
                 may_be_stabilizing: false,
             };
-            imported.exports.insert((*name).to_owned(), found);
+            imported.exports.insert((*name).into(), found);
             imported.etags.insert(producer.clone(), record.etag());
         }
         let mut planned = self.changes(world, imported);
@@ -322,17 +327,19 @@ impl Run {
             let line = OutputEntry { output: name.to_owned(), export: true, value };
             listing.entries.insert(name.to_owned(), line);
         }
-        let named = template.export.map(|name| (name, BTreeSet::from([super::Q]))).into_iter();
-        let references = listing.references(&named.collect()).within(template.path());
-        let user = TemplateLocation::default().at(tree::parts(&template.parameter_id()).1);
+        let logical_id = queue.logical_id();
+        let named = template.export.map(|name| (name, BTreeSet::from([&logical_id]))).into_iter();
+        let references = listing.references(&named.collect()).within(&template.path());
+        let user = TemplateLocation::default().at(template.parameter_id().logical_id());
         let reads = Reads {
             exports: imported.exports.keys().map(|name| (name.clone(), vec![user.clone()])).collect(),
             ..Reads::default()
         };
         let reads = imported.of(&reads, "123456789012");
-        let mut paths: BTreeSet<&str> = records.own().map(|(path, _)| path).collect();
-        paths.insert(template.path());
-        let part = |path: &str| {
+        let mut paths: BTreeSet<&StackPath> = records.own().map(|(path, _)| path).collect();
+        let own_path = template.path();
+        paths.insert(&own_path);
+        let part = |path: &StackPath| {
             let own = records.own().find(|(own, _)| *own == path).map(|(_, record)| before(record));
             let own = retired_exports::without(
                 own.unwrap_or_else(|| Record::new(&records.key_of(path))),
@@ -342,11 +349,12 @@ impl Run {
                 if path == template.path() { (listing.clone(), reads.clone()) } else { Default::default() };
             (path.to_owned(), StackChanges::new(&own, listing, &references, &doomed, reads))
         };
-        let nested = template.nested.then(|| (template.path().to_owned(), NESTED_ID.to_owned()));
+        let nested = template.nested.then(|| (template.path(), NESTED_ID.to_owned()));
         let parts = paths.into_iter().map(part).collect();
         let nested = nested.into_iter().collect();
         let remembered = records.own().flat_map(|(_, record)| record.superseded());
-        let untraced = remembered.map(|(export, _)| UntracedValue { export, value: None }).collect();
+        let untraced =
+            remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
         let plan = Plan { imports: imported, nested, retired, deletes, untraced, ..Plan::new(self.key()) };
         Planned::new(plan, parts, &records.record)
     }
@@ -379,7 +387,7 @@ impl Run {
         written.write_intent(records, "id");
         if off(Safeguard::Union) {
             for (path, record) in records.own_mut() {
-                let wanted = record.resources().map(|(id, _)| id.to_owned()).collect();
+                let wanted = record.addresses().cloned().collect();
                 if let Some(part) = written.parts.get(path) {
                     record_imports(record, &part.reads, Save::Success { wanted: &wanted });
                 }
@@ -408,7 +416,7 @@ impl Run {
         let queue = record.resource(&template.queue_id());
         if let (Some(name), Some(queue)) = (template.export, queue) {
             published.outputs = Map::from_iter([(name.to_owned(), json!(queue.physical_id()))]);
-            published.export_names = vec![name.to_owned()];
+            published.export_names = vec![name.into()];
             let value = Some(digest(&json!(queue.physical_id())));
             let resources = [(fingerprint(&queue), Vec::new())].into();
             published
@@ -417,10 +425,10 @@ impl Run {
         }
         let deploy = |stack_id: &str| Deploy { stack_id: stack_id.into(), ..Deploy::default() };
         let root = StackEvaluation { deploy: deploy("id"), ..StackEvaluation::default() };
-        let mut stacks = BTreeMap::from([(String::new(), root)]);
+        let mut stacks = BTreeMap::from([(StackPath::ROOT, root)]);
         let own = stacks.entry(template.path().to_owned()).or_default();
         own.published = published;
-        own.reads = planned.parts.get(template.path()).map(|part| part.reads.clone()).unwrap_or_default();
+        own.reads = planned.parts.get(&template.path()).map(|part| part.reads.clone()).unwrap_or_default();
         if template.nested {
             own.deploy = deploy(NESTED_ID);
         }
@@ -487,14 +495,14 @@ fn known_later() -> Node {
 /// Returns the step of a plan that replaces the queue.
 fn replace(logical_id: &str, state: ResourceState) -> Step {
     Step {
-        id: logical_id.to_owned(),
+        id: logical_id.into(),
         stack: String::new(),
-        logical_id: logical_id.to_owned(),
+        address: logical_id.into(),
         phase: Phase::Apply,
         operation: Operation::Replace,
-        type_name: QUEUE.to_owned(),
+        type_name: QUEUE.into(),
         provisioner: ProviderKind::CloudControl,
-        identifier: Some(state.physical_id().to_owned()),
+        identifier: Some(state.physical_id().into()),
         desired: Value::Null,
         before: Some(state),
         why: Vec::new(),
@@ -512,6 +520,6 @@ fn replace(logical_id: &str, state: ResourceState) -> Step {
     }
 }
 
-fn contents(documents: &BTreeMap<String, Print<Record>>) -> BTreeMap<String, Record> {
+fn contents(documents: &BTreeMap<StackPath, Print<Record>>) -> BTreeMap<StackPath, Record> {
     documents.iter().map(|(path, record)| (path.clone(), (**record).clone())).collect()
 }

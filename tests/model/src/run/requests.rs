@@ -133,11 +133,11 @@ impl Run {
             Effect::Send(intent) => {
                 let anew = format!("{}{}", self.invocations, intent.client_token);
                 let token = if off(Safeguard::SameToken) { &anew } else { &intent.client_token };
-                let (path, logical_id) = tree::parts(&intent.logical_id);
-                let stack = &tree::key_of(&own, path);
+                let (path, logical_id) = intent.address.parts();
+                let stack = &path.record_key(&own);
                 let made = world.call(
                     stack,
-                    logical_id,
+                    &logical_id,
                     intent.operation,
                     token,
                     intent.identifier.as_deref(),
@@ -151,7 +151,7 @@ impl Run {
             Effect::Poll { .. } => Reply::ProviderResult(Ok(success(None))),
             Effect::FindDelete { identifier, .. } => {
                 let gone = world.gone.contains(&identifier);
-                Reply::Found(Ok(gone.then(|| success(Some(identifier)))))
+                Reply::Found(Ok(gone.then(|| success(Some(identifier.into())))))
             }
             Effect::ReadModel { identifier, .. } => Reply::Model(Ok(world.model(&identifier))),
             // No create fails in this model.
@@ -190,7 +190,7 @@ fn success(identifier: Option<String>) -> Progress {
     Progress {
         request_token: "t".into(),
         status: Status::Success,
-        identifier,
+        identifier: identifier.map(Into::into),
         model: None,
         retry_after: None,
     }

@@ -1,5 +1,6 @@
 //! The resources of the account. The cloud knows who has changed each, which cdkd cannot see.
 
+use cdkd_core::address::ResourceAddress;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
@@ -104,7 +105,7 @@ impl Resource {
         types::tags(&self.properties)
     }
 
-    pub fn attribute(&self, id: &str, name: &str) -> Value {
+    pub fn attribute(&self, id: &ResourceAddress, name: &str) -> Value {
         match (self.type_name.as_str(), name) {
             (QUEUE, "Arn") => json!(queue_arn(id)),
             (FUNCTION, "Arn") => json!(function_arn(id)),
@@ -128,7 +129,7 @@ impl Resource {
         };
         let mut model = self.properties.as_object().cloned().unwrap_or_default();
         model.shift_remove(hidden);
-        model.extend(attributes.iter().map(|name| ((*name).to_owned(), self.attribute(id, name))));
+        model.extend(attributes.iter().map(|name| ((*name).to_owned(), self.attribute(&id.into(), name))));
         Value::Object(model)
     }
 

@@ -80,7 +80,7 @@ fn publish(cloud: &mut Cloud, actor: &Actor, function: &str) -> Result<Value, Re
         Some(id) => id.clone(),
         None => cloud.create(actor, VERSION, json!({ "FunctionName": function }))?,
     };
-    let number = cloud.resources[&id].attribute(&id, "Version");
+    let number = cloud.resources[&id].attribute(&id.as_str().into(), "Version");
     Ok(json!({ "FunctionArn": id, "Version": number, "State": "Active" }))
 }
 

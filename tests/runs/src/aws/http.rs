@@ -228,7 +228,7 @@ async fn respond(caller: Option<Rc<Caller>>, request: &HttpRequest) -> HttpRespo
             let form = form(body);
             let action = form["Action"].as_str();
             let is_single_resource =
-                form.get("StackName").is_some_and(|stack| is_name(cloudformation::name_of(stack)));
+                form.get("StackName").is_some_and(|stack| is_name(&cloudformation::name_of(stack).into()));
             let target = match service {
                 "iam" | "sns" => Target::Resource,
                 _ if service == "sts" || cdkd_http::needs_result(action) => Target::Read,

@@ -97,7 +97,8 @@ impl Scene<'_> {
             .and_then(|slot| self.id_of(name, &stack.resources[&slot].path(slot)))
             .unwrap_or_default();
         let attribute = |name: &str| {
-            let found = self.after.resources.get(&id).map(|resource| resource.attribute(&id, name));
+            let found =
+                self.after.resources.get(&id).map(|resource| resource.attribute(&id.as_str().into(), name));
             found.and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
         };
         vec![match source {

@@ -81,7 +81,7 @@ pub fn forget_parts(account: &Account, stack: StackName) {
         }
         let Some(mut state) = ResourceState::from_value(&state) else { continue };
         state.set_provisioned_by(ProvisionedBy::Sdk);
-        record.put_resource(&id, state);
+        record.put_resource(&id.as_str().into(), state);
     }
     s3.write(STATE_BUCKET, &key.state("cdkd"), json!(record).to_string().into_bytes(), None);
 }

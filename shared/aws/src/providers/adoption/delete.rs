@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::RollbackConfiguration;
 use cdkd_core::assembly::stack_policy;
-use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::name::{ExportName, RecordKey, Region};
 use cdkd_core::provider::single_resource_stack::policy_without_replacement;
 use cdkd_core::references::proxy::{Proxy, is_proxy};
 use cdkd_core::references::remains::Remains;
@@ -59,7 +59,7 @@ impl CloudFormation {
             let message = format!("cdkd has forgotten `{stack_id}` during its adoption");
             return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
         };
-        let on_record = record.resources().map(|(_, state)| state);
+        let on_record = record.resource_states().map(|(_, state)| state);
         let remains = Remains::of_adoption(stack.stack_name().unwrap_or_default(), &template, on_record)?;
         if stack.enable_termination_protection().unwrap_or_default() {
             let off = client.update_termination_protection().stack_name(stack_id);
@@ -78,7 +78,7 @@ impl CloudFormation {
             .outputs()
             .iter()
             .filter(|output| !proxy.outputs.contains_key(output.output_key().unwrap_or_default()));
-        let leaving = leaving.filter_map(|output| output.export_name.clone()).collect();
+        let leaving = leaving.filter_map(|output| output.export_name().map(ExportName::from)).collect();
         let mut consumers = BTreeSet::new();
         for Consumer { key, .. } in self.importers(&key, leaving).await?.consumers {
             // The list may still have a stack that was just deleted.

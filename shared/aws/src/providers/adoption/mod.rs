@@ -21,7 +21,7 @@ use cdkd_core::assembly::stack_policy;
 use cdkd_core::input::triggers::RollbackTriggers;
 use cdkd_core::json::to_utf8;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::{RecordKey, Region};
+use cdkd_core::name::{ExportName, PhysicalId, RecordKey, Region, ResourceType};
 use cdkd_core::references::proxy::{Proxy, ProxyOutput, is_proxy};
 use cdkd_core::references::scan::{Consumer, Scan};
 use cdkd_core::resource_types::facts;
@@ -134,7 +134,7 @@ impl CloudFormation {
     pub fn importers<'f>(
         &'f self,
         producer: &'f RecordKey,
-        exports: Vec<String>,
+        exports: Vec<ExportName>,
     ) -> Pending<'f, Result<Scan>> {
         Box::pin(async move {
             if exports.is_empty() {
@@ -168,7 +168,12 @@ impl CloudFormation {
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
-    pub async fn owner(&self, region: &Region, type_name: &str, physical_id: &str) -> Result<Option<String>> {
+    pub async fn owner(
+        &self,
+        region: &Region,
+        type_name: &ResourceType,
+        physical_id: &PhysicalId,
+    ) -> Result<Option<String>> {
         let client = self.client(region);
         match client.describe_stack_resources().physical_resource_id(physical_id).send().await {
             Ok(response) => {
@@ -190,7 +195,13 @@ impl CloudFormation {
 fn kept(stack: &Stack, names: &[String]) -> Proxy {
     let outputs = stack.outputs().iter().filter_map(|output| {
         let name = output.output_key.clone().filter(|name| names.contains(name))?;
-        Some((name, ProxyOutput { value: output.output_value.clone()?, export: output.export_name.clone() }))
+        Some((
+            name,
+            ProxyOutput {
+                value: output.output_value.clone()?,
+                export: output.export_name().map(ExportName::from),
+            },
+        ))
     });
     Proxy { outputs: outputs.collect(), ..Proxy::default() }
 }
@@ -223,7 +234,9 @@ fn incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut Strin
     for (logical_id, physical_id) in &mut stack.resources {
         let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
         if facts(type_name.unwrap_or_default()).needs_lookup.is_some_and(|needs| needs(physical_id)) {
-            visit(physical_id);
+            let mut text = physical_id.to_string();
+            visit(&mut text);
+            *physical_id = text.into();
         }
     }
     stack.nested.values_mut().for_each(|nested| incomplete_ids(nested, visit));
@@ -309,7 +322,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
                 .filter_map(|summary| {
                     Some((
                         summary.logical_resource_id()?.to_owned(),
-                        concealed(summary.resource_type()?, summary.physical_resource_id()?),
+                        concealed(summary.resource_type()?, summary.physical_resource_id()?).into(),
                     ))
                 })
                 .collect(),
@@ -421,14 +434,14 @@ mod tests {
         let template = |kind: &str| json!({ "Resources": { "A": { "Type": kind } } });
         let stack = |kind: &str| StackDescription {
             template: template(kind),
-            resources: [("A".to_owned(), kind.to_owned())].into(),
+            resources: [("A".to_owned(), kind.into())].into(),
             ..StackDescription::default()
         };
         let mut parent = stack("AWS::EC2::VPC");
         parent.nested.insert("Child".to_owned(), stack("AWS::EC2::EIP"));
         incomplete_ids(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
         let ids = parent.adopted().resources.into_iter().collect::<Vec<_>>();
-        let id = |path: &str, physical_id: &str| (path.to_owned(), physical_id.to_owned());
+        let id = |path: &str, physical_id: &str| (path.into(), physical_id.into());
         assert_eq!(ids, [id("A", "AWS::EC2::VPC"), id("Child~A", "AWS::EC2::EIP|eipalloc-1")]);
     }
 }

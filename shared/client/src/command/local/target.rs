@@ -9,7 +9,6 @@ use cdkd_core::assembly::resource::{self, DeclaredResource};
 use cdkd_core::local::{Function, Known, Values, Variable};
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::state::ResourceState;
-use cdkd_core::state::tree::{key_of, parts};
 use cdkd_core::value::Piece;
 use serde_json::{Map, Value};
 
@@ -119,7 +118,7 @@ impl<'t> Target<'t> {
         for template in
             self.resource.templates.iter().filter(|template| template.stack == root.stack.as_str())
         {
-            let key = key_of(&root, &template.path);
+            let key = template.path.record_key(&root);
             match client.record(&key).await {
                 Ok(record) => records.insert(template.path.clone(), record),
                 // A nested stack may be new.
@@ -180,15 +179,15 @@ impl<'t> Target<'t> {
     }
 
     fn state(&self) -> Option<&ResourceState> {
-        let (path, logical_id) = parts(&self.resource.id);
-        self.known.records.get(path)?.view(logical_id)
+        let (path, logical_id) = self.resource.id.parts();
+        self.known.records.get(&path)?.view(&logical_id)
     }
 
     /// Returns the name of the deployed function, or else that in the template, or else its logical id.
     pub fn function_name(&self) -> String {
         let deployed = self.state().map(|state| state.physical_id().to_owned());
         let name = deployed.or_else(|| Function::declared_name(&self.values().properties));
-        name.unwrap_or_else(|| parts(&self.resource.id).1.to_owned())
+        name.unwrap_or_else(|| self.resource.id.logical_id().to_string())
     }
 
     pub fn function_arn(&self) -> String {

@@ -16,9 +16,10 @@ pub type Models = BTreeMap<(String, String), Value>;
 /// Reads the resources of a stack through Cloud Control, however they were created.
 pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
-    let names: Vec<(String, String)> = record.resources().flat_map(|(id, row)| names(id, row)).collect();
+    let names: Vec<(String, String)> =
+        record.resource_states().flat_map(|(id, row)| names(id, row)).collect();
     let mut models = Models::new();
-    for (logical_id, row) in record.resources() {
+    for (logical_id, row) in record.resource_states() {
         // All other types are created through Cloud Control in any case.
         let identifiers = provider::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
         for (type_name, identifier) in identifiers {
@@ -28,7 +29,7 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
             if let Some(properties) = model.as_object_mut() {
                 properties.retain(|name, _| schema.read_only.iter().all(|path| path.top() != name));
             }
-            models.insert((logical_id.to_owned(), type_name), model);
+            models.insert((logical_id.to_string(), type_name.into()), model);
         }
     }
     Ok(models)

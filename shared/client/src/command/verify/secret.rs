@@ -19,7 +19,7 @@ pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()
     let unexpected = |message: String| Error::of(Code::Unexpected, message);
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let physical_id = |construct: &str| {
-        let mut resources = record.resources();
+        let mut resources = record.resource_states();
         let found = resources.find(|(logical_id, _)| is_of_construct(logical_id, construct));
         let missing = || unexpected(format!("`{stack}` has no resource `{construct}`"));
         found.map(|(_, state)| state.physical_id()).ok_or_else(missing)

@@ -1,6 +1,7 @@
 //! The second phase of a rollback gives all that the run has created to the ordinary clean-up.
 
 use super::{Rollback, UndoScope, earlier_delete, has_returned};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::lifecycle::engine::{RecordedResource, finish};
 use crate::lifecycle::phases::Worked;
@@ -14,7 +15,7 @@ use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::run::steps::apply::Work;
 use crate::schedule::reachable;
-use crate::state::tree::{NESTED, ancestors};
+use crate::state::tree::NESTED;
 use crate::state::{Record, Remnant, ResourceState};
 use crate::template::DeletionPolicy;
 
@@ -32,12 +33,14 @@ impl Rollback<'_> {
             return Err(self.with_state_of_restore(error));
         }
 
-        let unrestored: Vec<String> = self.unrestored.borrow().keys().cloned().collect();
-        let needs = |id: &String| self.plan.step(id).map(|step| step.needs.clone()).unwrap_or_default();
-        let users = unrestored.iter().filter(|id| self.engine.resource(id).is_some());
+        let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
+        let needs = |address: &ResourceAddress| {
+            self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
+        };
+        let users = unrestored.iter().filter(|address| self.engine.resource(address).is_some());
         let in_use = reachable(users.flat_map(needs), needs);
         let has_failed = |step: &Step| unrestored.contains(&step.id);
-        deletes.retain(|step| !in_use.contains(&step.logical_id) && !has_failed(step));
+        deletes.retain(|step| !in_use.contains(&step.address) && !has_failed(step));
 
         match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
             Ok(Worked::Done { .. }) => Ok(End::Done),
@@ -62,7 +65,7 @@ impl Rollback<'_> {
         for step in &self.plan.applies {
             // The step also knows what a handler needs only through others. That of a nested stack waits for its contents.
             let with_needs = |mut state: ResourceState| {
-                if state.resource_type() != NESTED {
+                if state.type_name() != NESTED {
                     state.set_dependencies(&step.needs);
                 }
                 state
@@ -81,7 +84,7 @@ impl Rollback<'_> {
         let mut deletes = plan::deletes(&self.plan.key, &created, |_| false)?;
         for step in &mut deletes {
             let is_deleted = match &step.before {
-                Some(state) if step.id != step.logical_id => plan::is_deleted(state),
+                Some(state) if step.id != step.address => plan::is_deleted(state),
                 _ => self.doomed(self.plan.step(&step.id)?).is_some(),
             };
             step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };
@@ -118,7 +121,7 @@ impl Rollback<'_> {
 
     async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
-        let id = step.logical_id.as_str();
+        let id = &step.address;
         self.check_earlier_call(id)?;
 
         let Some(_locked) = engine.take(&engine.identities_of(id)).await? else {
@@ -129,8 +132,7 @@ impl Rollback<'_> {
             return Ok(StepEnd::Unchanged);
         };
         if own.state.failed_delete() == Some(self.nonce()) {
-            let message =
-                format!("`{id}` ({}) has left `{}` in AWS", step.type_name, own.state.physical_id());
+            let message = format!("`{id}` ({}) has left `{}` in AWS", step.type_name, own.state.id());
             return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
         }
 
@@ -148,60 +150,65 @@ impl Rollback<'_> {
         engine.dispose(&own, plan::policy_of(&own.state)).await
     }
 
-    pub(super) async fn undo_create(&self, id: &str, state: &ResourceState) -> Result<StepEnd> {
-        let own = RecordedResource::live(id, state);
-        if self.plan.step(id)?.operation == Operation::Adopt {
+    pub(super) async fn undo_create(
+        &self,
+        address: &ResourceAddress,
+        state: &ResourceState,
+    ) -> Result<StepEnd> {
+        let own = RecordedResource::live(address, state);
+        if self.plan.step(address)?.operation == Operation::Adopt {
             // The run has not created it, but only the store of its attributes.
             self.engine.delete_attribute_store(state).await?;
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
-        if let Some(earlier) = earlier_delete(self.plan, id, state) {
-            return self.undo_revival(id, earlier, own.leaves()).await;
+        if let Some(earlier) = earlier_delete(self.plan, address, state) {
+            return self.undo_revival(address, earlier, own.leaves()).await;
         }
-        if has_returned(self.plan, id, state) {
-            finish!(self.restore_retained(id).await?);
+        if has_returned(self.plan, address, state) {
+            finish!(self.restore_retained(address).await?);
             return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
         }
-        if self.engine.has_resources_inside(id) {
+        if self.engine.has_resources_inside(address) {
             // Some resources in the nested stack stay, and they are found through this resource state.
             return Ok(StepEnd::Unchanged);
         }
         // `RetainExceptOnCreate` does not keep what a failed deploy has created (requirement P12).
         let is_retained =
-            state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(id);
+            state.deletion_policy() == Some(DeletionPolicy::Retain) || self.is_in_retained_stack(address);
         if deleted_target(state).is_some() {
             // Its handler does not tell whether the resource that it would delete has existed before.
             return self.engine.dispose(&own, DeletionPolicy::Retain).await;
         }
         if is_retained && served_stage(state).is_some() {
             // The next deploy cannot continue with it, because only a create takes the stage.
-            finish!(Box::pin(self.engine.hand_stage_over(id, state, None)).await?);
+            finish!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
             return self.engine.dispose(&own, DeletionPolicy::Retain).await;
         }
         if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
             // The resource state stays too, so that the next deploy continues with it.
-            return Ok(self.engine.change(own.becomes(orphaned(id, state))).await?.did(Work::Retain));
+            return Ok(self.engine.change(own.becomes(orphaned(address, state))).await?.did(Work::Retain));
         }
         self.engine.dispose(&own, DeletionPolicy::Delete).await
     }
 
     /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
-    fn is_in_retained_stack(&self, id: &str) -> bool {
-        let new = ancestors(id)
+    fn is_in_retained_stack(&self, address: &ResourceAddress) -> bool {
+        let new = address
+            .ancestors()
             .filter(|path| self.plan.step(path).is_ok_and(|step| step.operation == Operation::Create));
         let mut finished =
-            new.filter_map(|path| self.engine.resource(path)).filter(|stack| !stack.is_unfinished());
+            new.filter_map(|path| self.engine.resource(&path)).filter(|stack| !stack.is_unfinished());
         finished.any(|stack| stack.deletion_policy() == Some(DeletionPolicy::Retain))
     }
 }
 
 /// Returns the state of a resource that a rollback retains. AWS may delete it together with what it is built on.
-pub(super) fn orphaned(id: &str, state: &ResourceState) -> ResourceState {
+pub(super) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
     let mut state = state.clone();
     // The parameters of a nested stack may name anything.
-    if (!state.dependencies().is_empty() || ancestors(id).next().is_some())
+    if (!state.dependency_list().is_empty() || address.ancestors().next().is_some())
         && !choose(Subject::Existing(&state)).is_opaque()
-        && state.resource_type() != NESTED
+        && state.type_name() != NESTED
     {
         state.set_doubtful(true);
     }

@@ -1,6 +1,7 @@
 //! Says what is not as before, although all calls of a rollback have been made.
 
 use super::{Rollback, changed_generator};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::plan::live::imported::can_be_recorded;
 use crate::plan::{self, Step};
@@ -11,11 +12,11 @@ use crate::state::ResourceState;
 impl Rollback<'_> {
     /// Returns the differences that the errors of the rollback do not explain.
     pub(super) fn differences(&self, errors: &[Error]) -> Vec<Error> {
-        let is_named = |id: &str| {
+        let is_named = |address: &ResourceAddress| {
             errors
                 .iter()
                 .flat_map(Error::each)
-                .any(|error| error.details().get("logicalId").is_some_and(|named| named == id))
+                .any(|error| error.details().get("logicalId").is_some_and(|named| named == address))
         };
         let steps = self
             .plan
@@ -26,18 +27,18 @@ impl Rollback<'_> {
     }
 
     fn difference(&self, step: &Step) -> Option<Error> {
-        let id = step.id.as_str();
+        let id = &step.id;
         let added = self.added_deletes(id);
         let left =
             added.iter().find(|recorded| recorded.remnant().is_some() && plan::is_deleted(&recorded.state));
         let difference = if let Some(left) = left {
-            format!("has left `{}` in AWS", left.state.physical_id())
+            format!("has left `{}` in AWS", left.state.id())
         } else if self.engine.has_open_call(id) {
             "has a call whose outcome is not known".to_owned()
         } else if let Some(before) = step.before.as_ref()
             && self.engine.resource(id).is_none()
         {
-            format!("was `{}`, which is gone", before.physical_id())
+            format!("was `{}`, which is gone", before.id())
         } else {
             let before = step.before.as_ref()?;
             let now = self.engine.resource(id)?;
@@ -56,13 +57,9 @@ impl Rollback<'_> {
                     .to_owned()
             } else if is_other
                 && !choose(Subject::Existing(&now)).is_opaque()
-                && !schema::is_expanded(now.resource_type())
+                && !schema::is_expanded(now.type_name())
             {
-                format!(
-                    "was `{}`, which had to be deleted, and is now `{}`",
-                    before.physical_id(),
-                    now.physical_id()
-                )
+                format!("was `{}`, which had to be deleted, and is now `{}`", before.id(), now.id())
             } else {
                 return None;
             }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use super::engine::{Engine, RecordedResource, all_recorded, finish};
 use super::steps::StepEnd;
+use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::plan::restoration::Restoration;
 use crate::plan::{self, Operation, Plan, Step};
@@ -38,9 +39,9 @@ pub(super) struct Rollback<'r> {
     restoration: Option<&'r Restoration>,
     scope: UndoScope,
     /// The calls of the rollback that an earlier invocation has begun, and that have failed since. They are not repeated.
-    failed_calls: RefCell<BTreeMap<String, Error>>,
+    failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// Why resources could not be restored, by their ids.
-    unrestored: RefCell<BTreeMap<String, Error>>,
+    unrestored: RefCell<BTreeMap<ResourceAddress, Error>>,
 }
 
 /// Whether a step creates a resource that takes long, and whose end cannot matter to the earlier version.
@@ -113,14 +114,14 @@ impl<'r> Rollback<'r> {
 
     /// Whether a restore has found its name taken, and one of the resources that were `found` is gone by now.
     fn may_have_made_room(&self, found: &[RecordedResource]) -> bool {
-        let has_collided = |(id, error): (&String, &Error)| {
+        let has_collided = |(id, error): (&ResourceAddress, &Error)| {
             let message = error.message().to_lowercase();
             self.engine.resource(id).is_none()
                 || ["already", "conflict", "in use"].iter().any(|sign| message.contains(sign))
         };
         let is_gone = |earlier: &RecordedResource| {
             self.engine
-                .resources_of(&earlier.logical_id)
+                .resources_of(&earlier.address)
                 .iter()
                 .all(|now| !now.state.is_same_resource(&earlier.state))
         };
@@ -155,8 +156,8 @@ impl<'r> Rollback<'r> {
     }
 
     /// Fails if a call for a resource has failed that an earlier invocation has begun.
-    fn check_earlier_call(&self, id: &str) -> Result<()> {
-        self.failed_calls.borrow_mut().remove(id).map_or(Ok(()), Err)
+    fn check_earlier_call(&self, address: &ResourceAddress) -> Result<()> {
+        self.failed_calls.borrow_mut().remove(address).map_or(Ok(()), Err)
     }
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
@@ -164,37 +165,39 @@ impl<'r> Rollback<'r> {
         let is_before = |change: &Change| matches!(change, Change::Put { state, .. } if step.before.as_ref().is_some_and(|before| before.properties() == state.properties()));
         let open = self.engine.open.borrow();
         let mut intents =
-            open.iter().map(|open| &open.intent).filter(|intent| intent.logical_id == step.logical_id);
+            open.iter().map(|open| &open.intent).filter(|intent| intent.address == step.address);
         intents.any(|intent| {
             intent.operation == crate::services::Operation::Delete || intent.then.iter().any(is_before)
         })
     }
 
     /// Returns the pending deletes that this run has added for a logical id.
-    fn added_deletes(&self, id: &str) -> Vec<RecordedResource> {
+    fn added_deletes(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
         let is_added = |recorded: &RecordedResource| {
             recorded.is_pending
-                && earlier_delete(self.plan, id, &recorded.state).is_none()
-                && !self.plan.spared_leftovers.has(id, &recorded.state)
+                && earlier_delete(self.plan, address, &recorded.state).is_none()
+                && !self.plan.spared_leftovers.has(address, &recorded.state)
         };
-        self.engine.resources_of(id).into_iter().filter(is_added).collect()
+        self.engine.resources_of(address).into_iter().filter(is_added).collect()
     }
 
     /// Finds out what failed deletes of this run have left.
-    async fn confirm(&self, id: &str) -> Result<End> {
+    async fn confirm(&self, address: &ResourceAddress) -> Result<End> {
         let engine = self.engine;
-        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else { return Ok(End::Unfinished) };
-        engine.confirm_all(id).await?;
+        let Some(_locked) = engine.take(&engine.identities_of(address)).await? else {
+            return Ok(End::Unfinished);
+        };
+        engine.confirm_all(address).await?;
 
         // An earlier invocation may have retained a replacement, and died before it said so.
-        let before = self.plan.step(id)?.before.as_ref();
+        let before = self.plan.step(address)?.before.as_ref();
         let is_retained = |left: &&RecordedResource| {
             left.remnant().is_none()
                 && !plan::is_deleted(&left.state)
                 && before.is_some_and(|old| !old.is_same_resource(&left.state))
         };
-        for left in self.added_deletes(id).iter().filter(is_retained) {
-            for physical in engine.physical_resources(id, &left.state) {
+        for left in self.added_deletes(address).iter().filter(is_retained) {
+            for physical in engine.physical_resources(address, &left.state) {
                 engine.warn_that_it_stays(left, &physical, "its policy retains it");
             }
         }
@@ -203,7 +206,7 @@ impl<'r> Rollback<'r> {
 
     /// Whether another resource state stands for a physical resource of this one.
     fn is_shared(&self, own: &RecordedResource) -> bool {
-        let physical_resources = self.engine.physical_resources(&own.logical_id, &own.state);
+        let physical_resources = self.engine.physical_resources(&own.address, &own.state);
         physical_resources.iter().any(|physical| !self.engine.other_users(&physical.identity, own).is_empty())
     }
 
@@ -213,21 +216,26 @@ impl<'r> Rollback<'r> {
 }
 
 fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {
-    plan::changed_generator(now.resource_type(), now.properties(), before.properties())
+    plan::changed_generator(now.type_name(), now.properties(), before.properties())
 }
 
 /// Returns the resource state with which a resource waited for its delete before the run.
-fn earlier_delete<'p>(plan: &'p Plan, id: &str, state: &ResourceState) -> Option<&'p ResourceState> {
+fn earlier_delete<'p>(
+    plan: &'p Plan,
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> Option<&'p ResourceState> {
     // A rollback may take a resource that has waited under another id.
-    let steps = plan.deletes.iter().filter(|step| step.logical_id == id || has_returned(plan, id, state));
+    let steps =
+        plan.deletes.iter().filter(|step| step.address == address || has_returned(plan, address, state));
     steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
 }
 
 /// Whether the run has taken a resource of an earlier deploy into use again, and so has not created it.
-fn has_returned(plan: &Plan, id: &str, state: &ResourceState) -> bool {
-    plan.step(id).is_ok_and(|step| step.restores.as_deref() == Some(state.physical_id()))
+fn has_returned(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> bool {
+    plan.step(address).is_ok_and(|step| step.restores.as_ref() == Some(state.id()))
         || plan
             .taken_back
-            .get(id)
+            .get(address)
             .is_some_and(|left| left.has_same_id(state) && left.token() == state.token())
 }

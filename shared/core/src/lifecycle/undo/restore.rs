@@ -3,6 +3,7 @@
 
 use super::clean_up::orphaned;
 use super::{Rollback, changed_generator, earlier_delete, has_returned};
+use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::lifecycle::create::Name;
 use crate::lifecycle::engine::{RecordedResource, concerned, finish, put};
@@ -28,10 +29,10 @@ impl Rollback<'_> {
         engine.to_delete.replace(self.plan.applies.iter().filter_map(|step| self.doomed(step)).collect());
 
         let before = self.earlier_states();
-        let ids: Vec<String> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
+        let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
         let mut steps = rollback::undo(&before, &engine.record(), &ids);
         steps.retain(|step| match step {
-            Undo::Delete { logical_id, state } => self.overrides_earlier(logical_id, state),
+            Undo::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });
 
@@ -56,14 +57,16 @@ impl Rollback<'_> {
         for step in &self.plan.applies {
             let Some(mut state) = step.before.clone() else { continue };
             // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
-            if let Some(now) = self.engine.resource(&step.id).filter(|now| {
-                (now.resource_type(), now.generation()) == (state.resource_type(), state.generation())
-            }) {
+            if let Some(now) = self
+                .engine
+                .resource(&step.id)
+                .filter(|now| (now.type_name(), now.generation()) == (state.type_name(), state.generation()))
+            {
                 keep_stack(&mut state, &now);
 
                 // An earlier invocation of the rollback may have created it again, or got another id from its handler.
                 let is_created_again =
-                    now.token() != state.token() && !schema::is_expanded(state.resource_type());
+                    now.token() != state.token() && !schema::is_expanded(state.type_name());
                 if is_created_again || now.own().undone_by.as_str() == Some(self.nonce()) {
                     state = now;
                 }
@@ -75,9 +78,10 @@ impl Rollback<'_> {
     }
 
     /// Whether a new resource has taken a stage or an attachment from an earlier one.
-    fn overrides_earlier(&self, id: &str, state: &ResourceState) -> bool {
-        let is_imported = self.plan.step(id).is_ok_and(|step| step.operation == Operation::Adopt);
-        !is_imported && (served_stage(state).is_some() || self.is_shared(&RecordedResource::live(id, state)))
+    fn overrides_earlier(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+        let is_imported = self.plan.step(address).is_ok_and(|step| step.operation == Operation::Adopt);
+        !is_imported
+            && (served_stage(state).is_some() || self.is_shared(&RecordedResource::live(address, state)))
     }
 
     async fn carry_out(&self, step: &Undo, before: &Record) -> Result<StepEnd> {
@@ -134,26 +138,26 @@ impl Rollback<'_> {
     /// delete again.
     pub(super) async fn undo_revival(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         earlier: &ResourceState,
         mut changes: Vec<Change>,
     ) -> Result<StepEnd> {
-        finish!(self.restore(id, earlier).await?.end());
-        changes.extend(self.engine.resource(id).map(|state| Change::Later(pending(id, &state))));
+        finish!(self.restore(address, earlier).await?.end());
+        changes.extend(self.engine.resource(address).map(|state| Change::Later(pending(address, &state))));
         Ok(self.engine.change(changes).await?.did(Work::Restore))
     }
 
     /// Gives a resource that the run has taken back the properties with which it was retained. A shorter retention would otherwise
     /// go on deleting its data.
-    pub(super) async fn restore_retained(&self, id: &str) -> Result<End> {
-        let Some(now) = self.engine.resource(id) else { return Ok(End::Done) };
-        let retained = self.plan.taken_back.get(id).or_else(|| self.restoration?.retained.get(id));
+    pub(super) async fn restore_retained(&self, address: &ResourceAddress) -> Result<End> {
+        let Some(now) = self.engine.resource(address) else { return Ok(End::Done) };
+        let retained = self.plan.taken_back.get(address).or_else(|| self.restoration?.retained.get(address));
         let retained =
             retained.filter(|state| state.has_same_id(&now) && Earlier::Retained(state).has_properties());
 
         match retained {
             Some(retained) if retained.properties() != now.properties() || now.may_deviate() => {
-                Ok(Box::pin(self.restore(id, retained)).await?.end())
+                Ok(Box::pin(self.restore(address, retained)).await?.end())
             }
             _ => Ok(End::Done),
         }
@@ -161,46 +165,47 @@ impl Rollback<'_> {
 
     async fn undo_replacement(
         &self,
-        id: &str,
+        address: &ResourceAddress,
         before: &ResourceState,
         replacement: &ResourceState,
     ) -> Result<StepEnd> {
-        finish!(self.restore_retained(id).await?);
-        let replacement = &self.engine.resource(id).unwrap_or_else(|| replacement.clone());
+        finish!(self.restore_retained(address).await?);
+        let replacement = &self.engine.resource(address).unwrap_or_else(|| replacement.clone());
 
-        let new = RecordedResource::live(id, replacement);
-        let waiting = self.engine.current(&RecordedResource::pending(id, before));
+        let new = RecordedResource::live(address, replacement);
+        let waiting = self.engine.current(&RecordedResource::pending(address, before));
         let replace_policy = replacement.update_replace_policy();
         let is_gone = waiting.is_none()
             && (before.is_doubtful()
-                || plan::is_deleted_first(replace_policy, before, replacement.resource_type()));
+                || plan::is_deleted_first(replace_policy, before, replacement.type_name()));
         if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
             // The create has changed the resource that was there (requirement P8).
-            return self.restore(id, before).await;
+            return self.restore(address, before).await;
         }
         let mut changes = match &waiting {
             // An update may have failed half way before the resource was replaced.
             Some(old) => {
-                [old.leaves(), vec![put(id, Target::of_state(id, before)?.noted(&old.state))]].concat()
+                [old.leaves(), vec![put(address, Target::of_state(address, before)?.noted(&old.state))]]
+                    .concat()
             }
             // `recreate` creates the old resource again if it was deleted to make room.
             None if is_gone => new.leaves(),
-            None => vec![put(id, before.clone())],
+            None => vec![put(address, before.clone())],
         };
-        finish!(Box::pin(self.engine.hand_stage_over(id, replacement, Some(before))).await?);
+        finish!(Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?);
         let policies = [replace_policy, replacement.deletion_policy()];
-        let did = if let Some(earlier) = earlier_delete(self.plan, id, replacement) {
-            self.undo_revival(id, earlier, changes).await?
-        } else if has_returned(self.plan, id, replacement)
+        let did = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
+            self.undo_revival(address, earlier, changes).await?
+        } else if has_returned(self.plan, address, replacement)
             || policies.contains(&Some(DeletionPolicy::Retain))
                 && !self.is_shared(&new)
                 && Safeguard::RetainOnRollback.is_on()
         {
             // The next deploy takes it into use, or names it and forgets it.
-            let mut state = orphaned(id, replacement);
+            let mut state = orphaned(address, replacement);
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
-            changes.push(Change::Later(pending(id, &state)));
-            for physical in self.engine.physical_resources(id, &state).iter().filter(|_| is_gone) {
+            changes.push(Change::Later(pending(address, &state)));
+            for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_gone) {
                 self.engine.warn_that_it_stays(&new, physical, "its policy retains it");
             }
             self.engine.change(changes).await?.did(Work::Retain)
@@ -208,8 +213,8 @@ impl Rollback<'_> {
             self.give_up_replacement(new, is_gone, changes).await?
         };
         finish!(did.end());
-        if self.engine.resource(id).is_some_and(|now| rollback::has_changed(before, &now)) {
-            finish!(self.restore(id, before).await?.end());
+        if self.engine.resource(address).is_some_and(|now| rollback::has_changed(before, &now)) {
+            finish!(self.restore(address, before).await?.end());
         }
         Ok(did)
     }
@@ -222,7 +227,7 @@ impl Rollback<'_> {
         mut changes: Vec<Change>,
     ) -> Result<StepEnd> {
         let is_shared = self.is_shared(&new);
-        let RecordedResource { logical_id, mut state, .. } = new;
+        let RecordedResource { address: logical_id, mut state, .. } = new;
         if is_shared || is_in_the_way {
             Remnant::Proven.note(&mut state);
         }
@@ -241,34 +246,34 @@ impl Rollback<'_> {
     }
 
     /// Updates a resource to what its state said before the run.
-    async fn restore(&self, id: &str, before: &ResourceState) -> Result<StepEnd> {
-        let Some(now) = self.engine.resource(id) else { return Ok(StepEnd::Unchanged) };
+    async fn restore(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
+        let Some(now) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
         let before = &with_present_generator(before, &now);
         // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
-        if before.resource_type() != NESTED {
-            let Some(now) = self.engine.confirm(&RecordedResource::live(id, &now)).await? else {
+        if before.type_name() != NESTED {
+            let Some(now) = self.engine.confirm(&RecordedResource::live(address, &now)).await? else {
                 return Ok(StepEnd::Unchanged);
             };
-            finish!(self.engine.update(&Target::of_state(id, before)?, &now).await?);
+            finish!(self.engine.update(&Target::of_state(address, before)?, &now).await?);
         }
-        self.restore_state(id, before).await?;
+        self.restore_state(address, before).await?;
 
-        if let Some(now) = self.engine.resource(id).filter(|now| schema::is_custom(now.resource_type())) {
-            self.warn_of_other_response(id, before, &now);
+        if let Some(now) = self.engine.resource(address).filter(|now| schema::is_custom(now.type_name())) {
+            self.warn_of_other_response(address, before, &now);
         }
         Ok(StepEnd::Did(Work::Restore))
     }
 
     /// Puts the resource state from before the run on record. What AWS decides, such as the attributes, keeps
     /// its present value.
-    async fn restore_state(&self, id: &str, before: &ResourceState) -> Result<End> {
+    async fn restore_state(&self, address: &ResourceAddress, before: &ResourceState) -> Result<End> {
         let mut state = before.clone();
-        if let Some(now) = self.engine.resource(id).filter(|now| now.resource_type() != NESTED) {
+        if let Some(now) = self.engine.resource(address).filter(|now| now.type_name() != NESTED) {
             if !now.may_deviate() {
                 state.clear_deviations();
             }
             let mut attributes = now.attributes();
-            if schema::is_custom(now.resource_type()) {
+            if schema::is_custom(now.type_name()) {
                 // Many handlers return their data only for a create, and the earlier template still needs it.
                 for (name, value) in before.attributes() {
                     attributes.entry(name).or_insert(value);
@@ -286,39 +291,39 @@ impl Rollback<'_> {
             });
             if choose(Subject::Existing(&now)).is_opaque() {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
-                state.set_physical_id(now.physical_id());
+                state.set_physical_id(now.id());
             }
-            if schema::is_custom(now.resource_type()) && !before.has_same_id(&now) {
+            if schema::is_custom(now.type_name()) && !before.has_same_id(&now) {
                 state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
             }
         }
-        self.engine.change(vec![put(id, state)]).await
+        self.engine.change(vec![put(address, state)]).await
     }
 
     /// Creates again what was deleted to make room for a replacement. Now the replacement has to make room.
-    async fn recreate(&self, id: &str, before: &ResourceState) -> Result<StepEnd> {
+    async fn recreate(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
-        for left in self.added_deletes(id) {
+        for left in self.added_deletes(address) {
             if left.remnant().is_some() && left.state.failed_delete().is_none() {
                 finish!(engine.discard(&left).await?.unwrap_or(End::Done));
             }
         }
 
-        let target = Target::of_state(id, before)?;
-        let mut state = target.after(&ResourceState::new(before.resource_type(), ""));
+        let target = Target::of_state(address, before)?;
+        let mut state = target.after(&ResourceState::new(before.type_name(), ""));
         state.set_generation(before.generation());
         state.set_origin(before.origin().cloned());
 
         let warning = format!(
-            "`{id}` was deleted to make room for its replacement; only its properties can be restored"
+            "`{address}` was deleted to make room for its replacement; only its properties can be restored"
         );
-        engine.log.warn(id, warning);
+        engine.log.warn(address, warning);
         let name = before.generated_name().map(Name::Former);
         Ok(engine.create(&target, state, name, Vec::new()).await?.did(Work::Restore))
     }
 
     /// Names the users of a custom resource whose handler has answered the rollback with other values than they have.
-    fn warn_of_other_response(&self, id: &str, before: &ResourceState, now: &ResourceState) {
+    fn warn_of_other_response(&self, address: &ResourceAddress, before: &ResourceState, now: &ResourceState) {
         let attributes = now.attributes();
         let changed =
             before.attributes().into_iter().filter(|(name, value)| attributes.get(name) != Some(value));
@@ -329,20 +334,20 @@ impl Rollback<'_> {
         }
 
         let record = self.engine.record();
-        let has_used_it = |(user, state): &(&str, &ResourceState)| {
+        let has_used_it = |(user, state): &(&ResourceAddress, &ResourceState)| {
             let earlier = self.plan.step(user).map_or(Some(*state), |step| step.before.as_ref());
-            earlier.is_some_and(|state| state.dependency_ids().any(|need| need == id))
+            earlier.is_some_and(|state| state.depends_on().any(|need| need == address))
         };
         let mut users: Vec<String> =
-            record.resources().filter(has_used_it).map(|(user, _)| format!("`{user}`")).collect();
+            record.resource_states().filter(has_used_it).map(|(user, _)| format!("`{user}`")).collect();
         users.push("the outputs of the stack".to_owned());
 
         let warning = format!(
-            "the handler of `{id}` has answered the rollback with other values for {}; until the next deploy, the earlier ones stay in {}",
+            "the handler of `{address}` has answered the rollback with other values for {}; until the next deploy, the earlier ones stay in {}",
             names.join(", "),
             users.join(", ")
         );
-        self.engine.log.warn(id, warning);
+        self.engine.log.warn(address, warning);
     }
 }
 
@@ -364,7 +369,7 @@ fn with_present_generator(before: &ResourceState, now: &ResourceState) -> Resour
 fn keep_stack(state: &mut ResourceState, now: &ResourceState) {
     if let Some(stack) = now.stack() {
         state.set_stack(stack);
-        state.set_physical_id(now.physical_id());
+        state.set_physical_id(now.id());
         state.set_attributes(now.attributes());
     }
 }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::compare::{Difference, changed_properties, deployed};
 use super::resource::{Resource, of_state};
 use super::same::is_same_scalar;
+use crate::name::ResourceType;
 use crate::plan::Step;
 use crate::resource_types::{ListedItem, ListedResources, facts, is_listed};
 use crate::services::is_same_rule;
@@ -14,14 +15,14 @@ use crate::value::MASK;
 
 /// Returns the resources of a record that AWS may list with others.
 pub fn listed_in(record: &Record) -> Vec<Resource> {
-    let resources = record.resources().flat_map(|(id, state)| {
+    let resources = record.resource_states().flat_map(|(id, state)| {
         // AWS lists some that cannot be read themselves.
         of_state(id, state).unwrap_or_else(|_| {
             vec![Resource {
-                logical_id: id.to_owned(),
+                address: id.to_owned(),
                 part: String::new(),
-                type_name: state.resource_type().to_owned(),
-                identifier: state.physical_id().to_owned(),
+                type_name: state.type_name().to_owned(),
+                identifier: state.id().to_owned(),
                 deployed: deployed(state),
                 accepted: Vec::new(),
             }]
@@ -51,12 +52,12 @@ pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Re
 }
 
 /// Whether differences are in a list to which the resources of other stacks may have added.
-pub fn concern_lists(type_name: &str, differences: &[Difference]) -> bool {
+pub fn concern_lists(type_name: &ResourceType, differences: &[Difference]) -> bool {
     changed_properties(differences).any(|name| is_list_of_resources(type_name, name))
 }
 
 /// Whether every item of a list that its resource does not declare is another resource, unless it was added by hand.
-pub fn is_list_of_resources(type_name: &str, property: &str) -> bool {
+pub fn is_list_of_resources(type_name: &ResourceType, property: &str) -> bool {
     facts(type_name).listed_resources.iter().any(|listed| listed.list == property)
 }
 
@@ -64,7 +65,7 @@ pub fn is_list_of_resources(type_name: &str, property: &str) -> bool {
 /// `observed` is what AWS has without the items of other resources.
 pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[Difference]) {
     let mut properties = state.properties().clone();
-    for listed in facts(state.resource_type()).listed_resources {
+    for listed in facts(state.type_name()).listed_resources {
         let has_drifted = changed_properties(differences).any(|name| name == listed.list);
         if !has_drifted {
             continue;
@@ -92,8 +93,7 @@ pub fn removes_accepted_items(step: &Step) -> bool {
 /// Lets a step keep the items that were added by hand, and that one of `all` resources stands for by now.
 pub fn leave_to_others(step: &mut Step, all: &[Resource]) {
     let Some(state) = &mut step.before else { return };
-    let Some(mut resource) =
-        of_state(&step.logical_id, state).ok().and_then(|parts| parts.into_iter().next())
+    let Some(mut resource) = of_state(&step.address, state).ok().and_then(|parts| parts.into_iter().next())
     else {
         return;
     };
@@ -128,7 +128,7 @@ pub fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
 }
 
 fn accepted_lists(state: &ResourceState) -> impl Iterator<Item = &'static ListedResources> {
-    let lists = facts(state.resource_type()).listed_resources.iter();
+    let lists = facts(state.type_name()).listed_resources.iter();
     lists.filter(|listed| state.changed_by_hand().any(|name| name == listed.list))
 }
 
@@ -170,7 +170,7 @@ mod tests {
         let logical_id = "R".to_owned();
         let part = String::new();
         Resource {
-            logical_id,
+            address: logical_id.into(),
             part,
             type_name: type_name.into(),
             identifier: identifier.into(),

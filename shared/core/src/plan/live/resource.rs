@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::compare::deployed;
+use crate::address::ResourceAddress;
+use crate::name::{PhysicalId, ResourceType};
 use crate::provider::{self, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schema::{self, Handler};
@@ -16,11 +18,11 @@ use crate::state::tree::NESTED;
 /// A resource of AWS that is to be compared with what was deployed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resource {
-    pub logical_id: String,
+    pub address: ResourceAddress,
     /// Which part of the resource it is, if cdkd deploys it as several ones (`AWS::IAM::Policy`).
     pub part: String,
-    pub type_name: String,
-    pub identifier: String,
+    pub type_name: ResourceType,
+    pub identifier: PhysicalId,
     /// The properties as they were deployed, without secrets.
     pub deployed: Value,
     /// The names of the properties that have what somebody has made of them, until the next deploy sets them again.
@@ -31,9 +33,9 @@ impl Resource {
     /// Returns a name that no other resource of the stack has.
     pub fn name(&self) -> String {
         if self.part.is_empty() {
-            self.logical_id.clone()
+            self.address.to_string()
         } else {
-            format!("{} {}", self.logical_id, self.part)
+            format!("{} {}", self.address, self.part)
         }
     }
 
@@ -59,8 +61,8 @@ impl Resource {
 /// # Errors
 /// Says in words why the resource cannot be compared. The reason is empty for a nested stack, whose resources have
 /// resource states of their own.
-pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>, &'static str> {
-    let type_name = state.resource_type();
+pub fn of_state(address: &ResourceAddress, state: &ResourceState) -> Result<Vec<Resource>, &'static str> {
+    let type_name = state.type_name();
     if type_name == NESTED {
         return Err("");
     }
@@ -70,19 +72,20 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
     if state.is_unfinished() {
         return Err("its creation has not finished");
     }
-    let resource = |part: String, type_name: &str, identifier: String, deployed: Value| Resource {
-        logical_id: logical_id.to_owned(),
-        part,
-        type_name: type_name.to_owned(),
-        identifier,
-        deployed,
-        accepted: state.changed_by_hand().map(str::to_owned).collect(),
-    };
+    let resource =
+        |part: String, type_name: &ResourceType, identifier: PhysicalId, deployed: Value| Resource {
+            address: address.to_owned(),
+            part,
+            type_name: type_name.to_owned(),
+            identifier,
+            deployed,
+            accepted: state.changed_by_hand().map(str::to_owned).collect(),
+        };
     let mut properties = single_resource_stack::without_attributes(type_name, deployed(state));
     if let Some(parts) = schema::expand(type_name, &properties) {
-        let parts = parts
-            .into_iter()
-            .filter_map(|part| Some(resource(part.key, part.type_name, part.identifier?, part.desired)));
+        let parts = parts.into_iter().filter_map(|part| {
+            Some(resource(part.key, &part.type_name.into(), part.identifier?.into(), part.desired))
+        });
         return Ok(parts.collect());
     }
     let is_read = schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
@@ -91,9 +94,13 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
     }
     let identifier = match state.stack() {
         // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
-        Some(_) => services::identifier_of_only_way(type_name, state.physical_id(), state.properties())
-            .or_else(|| Some(state.physical_id().to_owned())),
-        None => provider::identifiers(state).into_iter().next().map(|(_, identifier)| identifier),
+        Some(_) => services::identifier_of_only_way(type_name, state.id(), state.properties())
+            .or_else(|| Some(state.id().to_string())),
+        None => provider::identifiers(state)
+            .into_iter()
+            .next()
+            .map(|(_, identifier)| identifier)
+            .map(String::from),
     };
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
     let identifier = identifier.ok_or("its identifier is not known")?;
@@ -104,7 +111,7 @@ pub fn of_state(logical_id: &str, state: &ResourceState) -> Result<Vec<Resource>
             properties.entry(*list).or_insert(Value::Array(Vec::new()));
         }
     }
-    Ok(vec![resource(String::new(), type_name, identifier, properties)])
+    Ok(vec![resource(String::new(), type_name, identifier.into(), properties)])
 }
 
 #[cfg(test)]
@@ -117,7 +124,7 @@ mod tests {
         let read = |type_name: &str, properties: Value| {
             let mut state = ResourceState::new(type_name, "id");
             state.set_properties(properties);
-            let resources = of_state("R", &state)?;
+            let resources = of_state(&"R".into(), &state)?;
             Ok(resources
                 .iter()
                 .map(|resource| format!("{} {} {}", resource.name(), resource.type_name, resource.identifier))
@@ -134,12 +141,12 @@ mod tests {
         let mut group = ResourceState::new("AWS::AutoScaling::AutoScalingGroup", "group");
         group.set_properties(json!({"MinSize": 1, "UpdatePolicy": {}}));
         group.set_stack("cdkd-resource-Web-Group");
-        let [group] = of_state("R", &group).unwrap().try_into().unwrap();
+        let [group] = of_state(&"R".into(), &group).unwrap().try_into().unwrap();
         assert_eq!((group.identifier.as_str(), group.deployed), ("group", json!({"MinSize": 1})));
         let mut queue = ResourceState::new("AWS::SQS::Queue", "q");
         queue.set_properties(json!({"DelaySeconds": 1, "VisibilityTimeout": 30}));
         queue.add_changed_by_hand(["VisibilityTimeout"]);
-        let [queue] = of_state("Q", &queue).unwrap().try_into().unwrap();
+        let [queue] = of_state(&"Q".into(), &queue).unwrap().try_into().unwrap();
         let earlier = json!({"DelaySeconds": 5, "VisibilityTimeout": 60});
         assert_eq!(*queue.expected(Some(&earlier)), json!({"DelaySeconds": 1, "VisibilityTimeout": 60}));
         assert_eq!(*queue.expected(None), json!({"DelaySeconds": 1}));

@@ -14,7 +14,9 @@ pub use self::right::{Right, RightChange};
 pub use self::statements::{StatementChange, changed_statements};
 use self::statements::{denies, has_denials, in_property, list, properties, uncovered};
 use super::{Operation, Plan, Step};
+use crate::address::ResourceAddress;
 use crate::json::scalar;
+use crate::name::{PhysicalId, ResourceType};
 use crate::resource_types::{Grant, facts, granting_properties, open_settings};
 use crate::schema::is_custom;
 use crate::services::{matches_no_traffic, rules_of_new_group};
@@ -59,7 +61,7 @@ impl Widening<'_> {
         Self { change, what: what.clone(), part: None, holders: Vec::new() }
     }
 
-    fn right(&self, id: &str) -> Right {
+    fn right(&self, address: &ResourceAddress) -> Right {
         let names = |is_identity: bool| -> Vec<Value> {
             self.holders
                 .iter()
@@ -68,7 +70,7 @@ impl Widening<'_> {
                 .collect()
         };
         Right {
-            id: id.to_owned(),
+            id: address.to_string(),
             change: self.change,
             who: names(true),
             what: self.what.clone(),
@@ -82,9 +84,13 @@ impl Widening<'_> {
 /// Returns each permission that the plan widens.
 ///
 /// [`Around`](super::show::Around) explains the other arguments.
-pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<String, Value>) -> Vec<Right> {
+pub fn widened(
+    plan: &Plan,
+    denying: &BTreeSet<String>,
+    at_worst: &BTreeMap<ResourceAddress, Value>,
+) -> Vec<Right> {
     // A policy may have the physical id of its holder.
-    let is_holder = |name: &str| !(is_policy(name) || facts(name).is_attachment || is_custom(name));
+    let is_holder = |name: &str| !(is_policy(&name.into()) || facts(name).is_attachment || is_custom(name));
     let holders = |operation: Operation| {
         let is_removed = |step: &&Step| step.policy.is_none_or(|policy| !policy.retains());
         plan.steps()
@@ -105,7 +111,7 @@ pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<Stri
     let goes_with_holders = |step: &Step, models: &Models<'_>| {
         models.after.is_null()
             && models.holders(models.before).is_empty()
-            && of_deleted.iter().any(|arn| arn.as_str() == step.identifier.as_deref())
+            && of_deleted.iter().any(|arn| arn.as_str() == step.identifier.as_ref().map(PhysicalId::as_str))
     };
     let policies = |operation| {
         plan.steps().filter(move |step| step.operation == operation && is_policy(&step.type_name))
@@ -115,33 +121,34 @@ pub fn widened(plan: &Plan, denying: &BTreeSet<String>, at_worst: &BTreeMap<Stri
     let mut predecessors = BTreeMap::new();
     for new in policies(Operation::Create) {
         let at = deleted.iter().position(|old| models(new).succeeds(&models(old)));
-        predecessors.extend(at.map(|at| (new.id.as_str(), deleted.remove(at))));
+        predecessors.extend(at.map(|at| (&new.id, deleted.remove(at))));
     }
-    let succeeded: BTreeSet<&str> = predecessors.values().map(|old| old.id.as_str()).collect();
+    let succeeded: BTreeSet<&ResourceAddress> = predecessors.values().map(|old| &old.id).collect();
     let mut found = Vec::new();
     for step in plan.steps() {
         let mut compared = models(step);
         if matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain)
-            || succeeded.contains(step.id.as_str())
+            || succeeded.contains(&step.id)
             || goes_with_holders(step, &compared)
         {
             continue;
         }
-        if let Some(old) = predecessors.get(step.id.as_str()) {
+        if let Some(old) = predecessors.get(&step.id) {
             compared.before = models(old).before;
         }
-        found.extend(compared.widenings(&others).iter().map(|widening| widening.right(&step.logical_id)));
+        found.extend(compared.widenings(&others).iter().map(|widening| widening.right(&step.address)));
     }
     found
 }
 
 /// Returns the physical ids of the resources on record that deny something, and the names of the groups that have such a policy.
 pub fn denying(record: &Record) -> impl Iterator<Item = String> {
-    let states = record.resources().map(|(_, state)| state).filter(|state| has_denials(state.properties()));
+    let states =
+        record.resource_states().map(|(_, state)| state).filter(|state| has_denials(state.properties()));
     states.flat_map(|state| {
         let groups = list(&state.properties()["Groups"]).into_iter().filter_map(Value::as_str);
-        let groups = is_policy(state.resource_type()).then_some(groups);
-        groups.into_iter().flatten().chain([state.physical_id()]).map(str::to_owned)
+        let groups = is_policy(state.type_name()).then_some(groups);
+        groups.into_iter().flatten().chain([state.id().as_str()]).map(str::to_owned)
     })
 }
 
@@ -159,13 +166,13 @@ struct Others<'p> {
 
 /// The properties of a resource before and after a step. They are null while it does not exist.
 struct Models<'v> {
-    type_name: &'v str,
+    type_name: &'v ResourceType,
     before: &'v Value,
     after: &'v Value,
 }
 
 impl<'v> Models<'v> {
-    fn of(step: &'v Step, at_worst: &'v BTreeMap<String, Value>) -> Self {
+    fn of(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
         let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
         let after = match step.operation {
             Operation::Delete => &Value::Null,
@@ -377,7 +384,7 @@ impl<'v> Models<'v> {
 }
 
 /// Whether the resources of a type are policies that other resources hold.
-fn is_policy(type_name: &str) -> bool {
+fn is_policy(type_name: &ResourceType) -> bool {
     type_name.ends_with("Policy")
 }
 

@@ -11,6 +11,7 @@ fn widenings(type_name: &str, before: &Value, after: &Value) -> Vec<String> {
         denying,
         roles: vec!["Role"],
     };
+    let type_name = &type_name.into();
     let found = Models { type_name, before, after }.widenings(&others);
     let words = |widening: &Widening<'_>| {
         let what = widening.what.get("Action").unwrap_or(&widening.what).to_string();
@@ -182,8 +183,8 @@ fn any_policy() -> impl Strategy<Value = (Value, BTreeSet<[&'static str; 3]>)> {
 proptest! {
     #[test]
     fn a_policy_shows_each_permission_that_somebody_gains((before, old) in any_policy(), (after, new) in any_policy()) {
-        let models = Models { type_name: "AWS::IAM::Policy", before: &before, after: &after };
-        let shown: Vec<Right> = models.of_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|widening| widening.right("P")).collect();
+        let models = Models { type_name: &"AWS::IAM::Policy".into(), before: &before, after: &after };
+        let shown: Vec<Right> = models.of_statements(&Others { deleted: BTreeSet::new(), replaced: BTreeSet::new(), denying: &BTreeSet::new(), roles: Vec::new() }).iter().map(|widening| widening.right(&"P".into())).collect();
         prop_assert_eq!(shown.is_empty(), new.is_subset(&old));
         for triple in new.difference(&old) {
             let names_it = |right: &Right| {

@@ -50,7 +50,7 @@ pub fn count_reused_assets<'r>(
     }
     let mut in_use = BTreeSet::new();
     for (region, record) in records {
-        let hashes = record.resources().flat_map(|(_, state)| hashes_in(Some(state.properties())));
+        let hashes = record.resource_states().flat_map(|(_, state)| hashes_in(Some(state.properties())));
         in_use.extend(hashes.map(|hash| (region.as_str(), hash)));
     }
     for view in views {
@@ -104,7 +104,7 @@ mod tests {
         let mut state = ResourceState::new("AWS::Lambda::Function", "first");
         state.set_properties(json!({ "Code": code }));
         let mut record = Record::new(&key);
-        record.put_resource("First", state);
+        record.put_resource(&"First".into(), state);
         let resource = json!({ "properties": [{ "path": "Code", "after": code }] });
         let mut views = ["eu-west-1", "us-east-1"]
             .map(|region| from_json(&json!({ "region": region, "assets": 1, "resources": [resource] })));

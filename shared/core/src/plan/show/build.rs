@@ -12,12 +12,12 @@ use super::stack_view::{
     AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Reader, ResourceView, StackView,
     UncertainInputs,
 };
+use crate::address::ResourceAddress;
 use crate::plan::losses::{gives_up_store, loses_data};
 use crate::plan::{Operation, Phase, Plan, Step, rights};
 use crate::resource_types::{Grant, facts, holds_data};
 use crate::state::ResourceState;
 use crate::state::field::Field;
-use crate::state::tree::parts;
 use crate::value::MASK;
 
 /// An output or an export, before and after the deploy.
@@ -50,7 +50,7 @@ pub struct Around {
     /// The dates at which the stack expires, if they differ.
     pub expiry: Option<Difference>,
     /// The deletion and replacement policies that change, by the ids of their resources.
-    pub policies: BTreeMap<String, Vec<Difference>>,
+    pub policies: BTreeMap<ResourceAddress, Vec<Difference>>,
     pub outputs: Vec<Published>,
     pub exports: Vec<Exported>,
     /// The stacks of the run that will import an export, by its name.
@@ -58,13 +58,13 @@ pub struct Around {
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
     /// The construct paths by the ids of the resources.
-    pub paths: BTreeMap<String, String>,
+    pub paths: BTreeMap<ResourceAddress, String>,
     /// The names of the resources that the stacks of the run have on record.
     pub known: Rc<KnownResources>,
     /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
-    pub at_worst: BTreeMap<String, Value>,
+    pub at_worst: BTreeMap<ResourceAddress, Value>,
     /// By the id of a step, the values because of which it is checked or may replace its resource. They have logical ids.
-    pub uncertain_inputs: BTreeMap<String, UncertainInputs>,
+    pub uncertain_inputs: BTreeMap<ResourceAddress, UncertainInputs>,
     /// The physical ids of the resources on record that deny something.
     pub denying: BTreeSet<String>,
     /// The moves into and out of the stack.
@@ -106,8 +106,9 @@ impl Published {
 pub fn view(plan: &Plan, around: &Around) -> StackView {
     // That a record changes goes without saying for a resource that moves.
     let is_implied = |step: &Step| {
-        let keeps_policies = around.policies.get(&step.logical_id).is_none_or(Vec::is_empty);
-        step.lets_go() || step.operation == Operation::Note && plan.moved.contains(&step.id) && keeps_policies
+        let keeps_policies = around.policies.get(&step.address).is_none_or(Vec::is_empty);
+        step.lets_go()
+            || step.operation == Operation::Note && plan.moved_resources.contains(&step.id) && keeps_policies
     };
     let steps = plan.steps().filter(|step| around.moves.is_empty() || !is_implied(step));
     // So does the cancelled delete of a resource that returns.
@@ -192,14 +193,14 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
     let may_replace = step.may_replace && !step.refuses_replacement;
     // By default a replacement deletes the old resource, so the policy is shown.
     let policy = if is_replaced || may_replace { step.policy } else { None };
-    let policies = if step.phase == Phase::Apply { around.policies.get(&step.logical_id) } else { None };
-    let (nested, _) = parts(&step.logical_id);
+    let policies = if step.phase == Phase::Apply { around.policies.get(&step.address) } else { None };
+    let nested = step.address.stack();
     ResourceView {
-        id: step.logical_id.clone(),
-        nested: nested.to_owned(),
-        type_name: step.type_name.clone(),
+        id: step.address.to_string(),
+        nested: nested.to_string(),
+        type_name: step.type_name.to_string(),
         operation: Field::Known(step.operation),
-        identifier: step.identifier.clone(),
+        identifier: step.identifier.clone().map(String::from),
         because: is_replaced.then(|| step.why.clone()),
         may_replace,
         uncertain_inputs: around.uncertain_inputs.get(&step.id).cloned(),
@@ -207,7 +208,7 @@ fn resource(step: &Step, around: &Around) -> ResourceView {
         policy,
         loses_data: loses_data(step),
         gives_up_store: gives_up_store(step),
-        returns: step.restores.clone(),
+        returns: step.restores.clone().map(String::from),
         is_created_empty: around.goes_back
             && matches!(step.operation, Operation::Create | Operation::Replace)
             && step.restores.is_none()

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::names::{each_text, name_for_people};
 use super::stack_view::{NamedIdentifier, ResourceView, StackView};
 use super::values::texts_in;
+use crate::address::ResourceAddress;
 use crate::name::Account;
 use crate::plan::Operation;
 use crate::plan::recorded::reference;
@@ -42,12 +43,12 @@ pub struct Identifiers(BTreeMap<String, Option<String>>);
 
 impl Identifiers {
     /// Adds the resources of a stack. `paths` are by their ids.
-    pub fn add(&mut self, record: &Record, paths: &BTreeMap<String, String>) {
+    pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
         let region = record.region();
-        for (id, state) in record.resources() {
+        for (id, state) in record.resource_states() {
             let Some(path) = name_for_people(id, state, paths) else { continue };
             // A policy or a custom resource may be identified by the resource to which it belongs.
-            if facts(state.resource_type()).is_attachment || schema::is_custom(state.resource_type()) {
+            if facts(state.type_name()).is_attachment || schema::is_custom(state.type_name()) {
                 continue;
             }
             for (identifier, attribute) in identifiers_of(state) {
@@ -206,8 +207,8 @@ mod tests {
             let mut state = ResourceState::new("AWS::S3::Bucket", name);
             state.set_properties(properties);
             state.set_attributes(from_json(&json!({ "Arn": format!("arn:aws:s3:::{name}") })));
-            record.put_resource(id, state);
-            paths.insert(id.to_owned(), format!("Data/{id}"));
+            record.put_resource(&id.into(), state);
+            paths.insert(id.into(), format!("Data/{id}"));
         }
         let mut identifiers = Identifiers::default();
         identifiers.add(&record, &paths);

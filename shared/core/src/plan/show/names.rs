@@ -10,12 +10,12 @@ use super::build::Around;
 use super::secrets;
 use super::stack_view::StackView;
 use super::values::texts_in;
+use crate::address::ResourceAddress;
 use crate::assembly::automatic_output;
 use crate::name::RecordKey;
 use crate::references::imported::later_value;
 use crate::resource_types::facts;
 use crate::schema;
-use crate::state::tree::{key_of, parts};
 use crate::state::{Record, ResourceState};
 
 /// What stands for a value of a resource that is not known yet, up to the logical id.
@@ -31,15 +31,16 @@ pub struct KnownResources(BTreeMap<String, Option<String>>);
 
 impl KnownResources {
     /// Adds the resources of a stack. `paths` are by their ids.
-    pub fn add(&mut self, record: &Record, paths: &BTreeMap<String, String>) {
-        for (state, path) in
-            record.resources().filter_map(|(id, state)| Some((state, name_for_people(id, state, paths)?)))
+    pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
+        for (state, path) in record
+            .resource_states()
+            .filter_map(|(id, state)| Some((state, name_for_people(id, state, paths)?)))
         {
             // A policy or a custom resource may be identified by the resource to which it belongs.
-            if facts(state.resource_type()).is_attachment || schema::is_custom(state.resource_type()) {
+            if facts(state.type_name()).is_attachment || schema::is_custom(state.type_name()) {
                 continue;
             }
-            for name in state.arn().into_iter().chain([state.physical_id()]) {
+            for name in state.arn().into_iter().chain([state.id().as_str()]) {
                 self.0
                     .entry(name.to_owned())
                     .or_insert_with(|| Some(path.to_owned()))
@@ -81,11 +82,11 @@ impl KnownResources {
 pub(super) fn name_for_people<'n>(
     id: &'n str,
     state: &ResourceState,
-    paths: &'n BTreeMap<String, String>,
+    paths: &'n BTreeMap<ResourceAddress, String>,
 ) -> Option<&'n str> {
     match paths.get(id) {
         Some(path) => Some(path),
-        None => facts(state.resource_type()).has_unreadable_id.then_some(id),
+        None => facts(state.type_name()).has_unreadable_id.then_some(id),
     }
 }
 
@@ -93,7 +94,7 @@ pub(super) fn name_for_people<'n>(
 pub(super) fn add(view: &mut StackView, around: &Around) {
     let Around { paths, known, .. } = around;
     for resource in &mut view.resources {
-        resource.path = paths.get(&resource.id).cloned();
+        resource.path = paths.get(resource.id.as_str()).cloned();
         for name in resource.uncertain_inputs.iter_mut().flat_map(|inputs| &mut inputs.names) {
             let (id, attribute) = name.split_at(name.find('.').unwrap_or(name.len()));
             if let Some(path) = paths.get(id) {
@@ -102,7 +103,7 @@ pub(super) fn add(view: &mut StackView, around: &Around) {
         }
     }
     for right in &mut view.rights {
-        right.path = paths.get(&right.id).cloned();
+        right.path = paths.get(right.id.as_str()).cloned();
         right.who_paths = known.paths_of_holders(&right.who);
         right.on_paths = known.paths_of_holders(&right.on);
         let mut gained = right.new_part().clone();
@@ -145,9 +146,9 @@ pub fn name_imports(views: &mut [StackView]) {
             continue;
         };
         for output in view.published() {
-            let (path, name) = parts(&output.name);
+            let (path, name) = ResourceAddress::borrowed(&output.name).parts();
             if let Some(Value::String(value)) = &output.after {
-                published.insert(later_value(&key_of(&root, path), name), value.clone());
+                published.insert(later_value(&path.record_key(&root), &name), value.clone());
             }
         }
     }
@@ -197,7 +198,7 @@ mod tests {
     #[test]
     fn a_grant_on_a_new_import_names_the_construct() {
         let around = |id: &str, path: &str| Around {
-            paths: BTreeMap::from([(id.to_owned(), path.to_owned())]),
+            paths: BTreeMap::from([(id.into(), path.into())]),
             known: KnownResources(BTreeMap::from([("api-role-1".to_owned(), Some(path.to_owned()))])).into(),
             ..Around::default()
         };

@@ -1,10 +1,10 @@
 //! Says what a plan means for stacks outside of the run that cannot refuse it: readers of its outputs, and dependents.
 
+use crate::address::ResourceAddress;
 use indexmap::{IndexMap, IndexSet};
 
 use super::stack_view::{OutputView, Reader, ReaderEffect, StackView};
 use super::words::listed;
-use crate::state::tree::parts;
 
 /// Returns a sentence for each reader and effect. Losses come first.
 pub(super) fn readers_in_words(plan: &StackView) -> Vec<String> {
@@ -69,7 +69,9 @@ fn relay_of(read: &Reader) -> Option<(&str, &str)> {
 /// Finds the output that is read, if the plan changes it. A read names the output of a nested stack without the path of that stack.
 fn output_of<'p>(plan: &'p StackView, read: &Reader) -> Option<&'p OutputView> {
     let exact = plan.published().find(|output| output.name == read.output);
-    exact.or_else(|| plan.published().find(|output| parts(&output.name).1 == read.output))
+    exact.or_else(|| {
+        plan.published().find(|output| ResourceAddress::borrowed(&output.name).logical_id() == read.output)
+    })
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use super::words::{
     automatic_export_in_words, automatic_output_in_words, comeback, listed, moves_in_words,
     operation_in_words, other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
 };
+use crate::address::ResourceAddress;
 use crate::plan::Operation;
 use crate::text::{WIDTH, several};
 
@@ -297,8 +298,8 @@ fn export(out: &mut Lines, export: &ExportView, plan: &StackView) {
 
 fn one(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
     let operation = resource.operation.get().copied();
-    let id = resource.id.as_str();
-    let name = resource.path.as_deref().or_else(|| id.rsplit('~').next()).unwrap_or(id);
+    let id = &resource.id;
+    let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());
     let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
     head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
     head.extend(

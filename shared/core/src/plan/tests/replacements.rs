@@ -16,7 +16,7 @@ fn p6_a_replacement_reaches_what_refers_to_it_and_an_update_makes_it_look_again(
     // It may change another attribute. The topic is then checked again when the value is known.
     let mut queue = queue;
     queue.set_attributes([("KmsMasterKeyId".to_owned(), json!("q"))].into_iter().collect());
-    updated.record.put_resource("Queue", queue);
+    updated.record.put_resource(&"Queue".into(), queue);
     updated.template["Resources"]["Topic"]["Properties"]["DisplayName"] =
         json!({"Fn::GetAtt": ["Queue", "KmsMasterKeyId"]});
     assert_eq!(updated.steps(), ["update Queue (DelaySeconds)", "check Topic"]);
@@ -153,7 +153,7 @@ fn a_table_with_another_primary_key_is_replaced() {
 #[test]
 fn replaced_resources_are_deleted_in_their_order() {
     let mut policy = resource_state("AWS::S3::BucketPolicy", "old", json!({"Bucket": "old"}), &json!({}));
-    policy.set_dependencies(&["Bucket".to_owned()]);
+    policy.set_dependencies(&["Bucket".into()]);
     let bucket = resource_state("AWS::S3::Bucket", "old", json!({"BucketName": "old"}), &json!({}));
     let mut record = Record::new(&key());
     for (logical_id, state) in [("Bucket", bucket), ("Policy", policy)] {
@@ -161,7 +161,7 @@ fn replaced_resources_are_deleted_in_their_order() {
     }
     let steps = super::deletes(&key(), &record, |_| true).unwrap();
     let order: Vec<_> = steps.iter().map(|step| (step.id.as_str(), step.needs.as_slice())).collect();
-    assert_eq!(order, [("Policy#1", &[][..]), ("Bucket#0", &["Policy#1".to_owned()])]);
+    assert_eq!(order, [("Policy#1", &[][..]), ("Bucket#0", &["Policy#1".into()])]);
 }
 
 #[test]
@@ -177,10 +177,17 @@ fn p12_a_retained_resource_is_not_deleted_to_make_room_for_its_replacement() {
     ] {
         old.set_update_replace_policy(on_record.and_then(DeletionPolicy::parse));
         let given = given.and_then(DeletionPolicy::parse);
-        assert_eq!(super::is_deleted_first(given, &old, new_type), expected, "{given:?} {on_record:?}");
+        assert_eq!(
+            super::is_deleted_first(given, &old, &new_type.into()),
+            expected,
+            "{given:?} {on_record:?}"
+        );
     }
     let queue = queue("q", json!({}));
-    assert!(!super::is_deleted_first(None, &queue, "AWS::SQS::Queue"), "a queue can exist beside another");
+    assert!(
+        !super::is_deleted_first(None, &queue, &"AWS::SQS::Queue".into()),
+        "a queue can exist beside another"
+    );
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Case, resource_state};
+use crate::name::PhysicalId;
 use crate::plan::identity::physical_resources;
 use crate::plan::retained::{Retained, RetainedResources, retained_under};
 use crate::state::Origin;
@@ -15,7 +16,7 @@ fn taken_back(type_name: &str, retained: &Value, wanted: &Value) -> RetainedReso
 
     let mut state = resource_state(type_name, "earlier", retained.clone(), &json!({}));
     state.set_origin(Some(Origin::Create { run: "first".to_owned(), mark: None }));
-    retained_under(&plan.retained_names(&case.record), &[Retained { id: Some("Old"), state: &state }])
+    retained_under(&plan.retained_names(&case.record), &[Retained { id: Some(&"Old".into()), state: &state }])
 }
 
 #[test]
@@ -50,8 +51,8 @@ fn a_policy_returns_only_for_the_roles_that_it_gets_again() {
     let policy = |roles: &[&str]| json!({ "PolicyName": "grants", "PolicyDocument": {}, "Roles": roles });
 
     let found = taken_back("AWS::IAM::Policy", &policy(&["a", "b"]), &policy(&["b", "c"]));
-    let parts: Vec<String> =
-        physical_resources("New", &found["New"]).into_iter().map(|part| part.identifier).collect();
+    let parts: Vec<PhysicalId> =
+        physical_resources(&"New".into(), &found["New"]).into_iter().map(|part| part.identifier).collect();
     assert_eq!(parts, ["grants|b"]);
 
     assert!(taken_back("AWS::IAM::Policy", &policy(&["a"]), &policy(&["c"])).is_empty());

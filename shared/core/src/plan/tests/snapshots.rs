@@ -23,7 +23,7 @@ fn published(id: &str, wanted: &Value) -> Case {
     let mut case = adopted(id, wanted);
     let mut state = case.record.resource(id).unwrap();
     Capture::of(&state, &[]).unwrap().note(&mut state, &case.record, &|_| true);
-    case.record.put_resource(id, state);
+    case.record.put_resource(&id.into(), state);
     case
 }
 
@@ -31,7 +31,7 @@ fn published(id: &str, wanted: &Value) -> Case {
 fn adopted(id: &str, wanted: &Value) -> Case {
     let template = json!({"Resources": {"Fn": {"Type": FUNCTION, "Properties": wanted}, id: version()}});
     let mut state = resource_state(VERSION, "arn:fn:1", json!({"FunctionName": "fn"}), &json!({}));
-    state.set_dependencies(&["Fn".to_owned()]);
+    state.set_dependencies(&["Fn".into()]);
     let deployed = resource_state(FUNCTION, "fn", function("1", "old"), &json!({}));
     Case::new(template).on_record("Fn", deployed).on_record(id, state)
 }
@@ -40,10 +40,10 @@ fn adopted(id: &str, wanted: &Value) -> Case {
 fn die_after_update(case: &mut Case, id: &str) {
     let state = case.record.resource(id).unwrap();
     if let Some(completed) = Capture::of(&state, &[]).unwrap().completed(&state, &case.record) {
-        case.record.put_resource(id, completed);
+        case.record.put_resource(&id.into(), completed);
     }
     let wanted = case.template["Resources"]["Fn"]["Properties"].clone();
-    case.record.put_resource("Fn", resource_state(FUNCTION, "fn", wanted, &json!({})));
+    case.record.put_resource(&"Fn".into(), resource_state(FUNCTION, "fn", wanted, &json!({})));
 }
 
 /// Returns `replace`, the warning about the pin, or `nothing`.
@@ -98,7 +98,7 @@ fn p36_a_version_from_an_earlier_cdkd_has_the_code_of_its_unchanged_function() {
         let mut case = published(HANDWRITTEN, wanted);
         let mut state = case.record.resource(HANDWRITTEN).unwrap();
         state.change_own(|own| own.code_digest.set(None));
-        case.record.put_resource(HANDWRITTEN, state);
+        case.record.put_resource(&HANDWRITTEN.into(), state);
         case
     };
     assert_eq!(outcome(&of_earlier_version(&function("1", "old")), HANDWRITTEN), "nothing");
@@ -148,7 +148,7 @@ fn p36_a_handwritten_deployment_follows_its_api() {
     }});
     let mut state =
         resource_state("AWS::ApiGateway::Deployment", "d|a", json!({"RestApiId": "a"}), &json!({}));
-    state.set_dependencies(&["Api".to_owned()]);
+    state.set_dependencies(&["Api".into()]);
     let mut case = Case::new(template)
         .on_record("Api", resource_state("AWS::ApiGateway::RestApi", "a", api("old"), &json!({})))
         .on_record("Live", state);
@@ -160,13 +160,16 @@ fn p36_a_handwritten_deployment_follows_its_api() {
 #[test]
 fn the_hashes_of_cdk_and_sam_are_told_from_dates_and_names() {
     for id in [OF_CDK, OF_SAM, "Child~FnVersion640128d35d"] {
-        assert!(has_hashed_id(id, VERSION), "{id}");
+        assert!(has_hashed_id(&id.into(), &VERSION.into()), "{id}");
     }
-    assert!(has_hashed_id("ServerlessRestApiDeployment47fc2d5f9d", "AWS::ApiGateway::Deployment"));
+    assert!(has_hashed_id(
+        &"ServerlessRestApiDeployment47fc2d5f9d".into(),
+        &"AWS::ApiGateway::Deployment".into()
+    ));
     for id in [HANDWRITTEN, "FnVersion2", "FnVersion2026122901", "Version6A868472", "Build640128d35d"] {
-        assert!(!has_hashed_id(id, VERSION), "{id}");
+        assert!(!has_hashed_id(&id.into(), &VERSION.into()), "{id}");
     }
-    assert!(!has_hashed_id(OF_CDK, "AWS::SQS::Queue"));
+    assert!(!has_hashed_id(&OF_CDK.into(), &"AWS::SQS::Queue".into()));
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn p36_an_adopted_deployment_is_made_anew_without_a_removed_method() {
         "Live": {"Type": DEPLOYMENT, "Properties": {"RestApiId": {"Ref": "Api"}}, "DependsOn": ["Get"]},
     }});
     let mut state = resource_state(DEPLOYMENT, "d|a", json!({"RestApiId": "a"}), &json!({}));
-    state.set_dependencies(&["Api".to_owned(), "Get".to_owned()]);
+    state.set_dependencies(&["Api".into(), "Get".into()]);
     let mut case = Case::new(template)
         .on_record("Api", resource_state(API, "a", json!({"Name": "api"}), &json!({})))
         .on_record("Get", resource_state(METHOD, "a|r|GET", method, &json!({})))

@@ -11,6 +11,7 @@ use super::verdict::{
 use super::{TRIES, TimeBudget};
 use crate::error::Error;
 use crate::input::options::Wait;
+use crate::name::PhysicalId;
 use crate::protocol::journal::{Entry, Outcome, RecoveryStep, next_recovery_step};
 use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
 use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status, mark};
@@ -82,11 +83,11 @@ enum Carrying {
     /// Puts it on record.
     PuttingOnRecord(Asked),
     Reading {
-        identifier: String,
+        identifier: PhysicalId,
         tries: u32,
     },
     PausingToRead {
-        identifier: String,
+        identifier: PhysicalId,
         tries: u32,
     },
     Finding {
@@ -108,7 +109,7 @@ enum Carrying {
     Discarding(Error),
     /// AWS cannot delete the resource, and does not need to.
     Leaving {
-        identifier: String,
+        identifier: PhysicalId,
     },
     Ending(Carried),
 }
@@ -117,7 +118,7 @@ enum Carrying {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Asked {
     request_token: String,
-    identifier: Option<String>,
+    identifier: Option<PhysicalId>,
     wait: Duration,
     /// How many times in a row the status could not be read.
     silent: u32,
@@ -127,7 +128,7 @@ struct Asked {
 }
 
 impl Asked {
-    fn new(request_token: String, identifier: Option<String>) -> Self {
+    fn new(request_token: String, identifier: Option<PhysicalId>) -> Self {
         Self {
             request_token,
             identifier,
@@ -178,8 +179,8 @@ impl Carry {
         now >= self.budget.ends
     }
 
-    fn own_identifier(&self) -> String {
-        self.intent.identifier.clone().unwrap_or_default()
+    fn own_identifier(&self) -> PhysicalId {
+        self.intent.target().clone()
     }
 
     fn try_to_send(self, tries: u32) -> Next<Self> {
@@ -352,7 +353,7 @@ impl Carry {
     fn finished(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
             let is_undone = self.intent.provider.is_some_and(|provider| provider.has_undone(code));
-            return self.fail(progress.identifier.as_deref(), code, message, !is_undone);
+            return self.fail(progress.identifier.as_ref(), code, message, !is_undone);
         }
         let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
@@ -362,7 +363,7 @@ impl Carry {
     }
 
     /// Keeps what `Fn::GetAtt` may ask for later: what AWS set, and what names the resource.
-    fn read_attributes(self, identifier: String, model: Option<Value>) -> Next<Self> {
+    fn read_attributes(self, identifier: PhysicalId, model: Option<Value>) -> Next<Self> {
         let type_name = &self.intent.type_name;
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
             // The response of the handler, or the stack, has all attributes.
@@ -384,7 +385,7 @@ impl Carry {
         }
     }
 
-    fn read(self, identifier: String, tries: u32) -> Next<Self> {
+    fn read(self, identifier: PhysicalId, tries: u32) -> Next<Self> {
         let read =
             Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: identifier.clone() };
         self.on(Carrying::Reading { identifier, tries }, read)
@@ -411,7 +412,7 @@ impl Carry {
     fn take_model(
         self,
         now: Timestamp,
-        identifier: String,
+        identifier: PhysicalId,
         tries: u32,
         response: ProviderResult<Option<Value>>,
     ) -> Next<Self> {
@@ -442,7 +443,7 @@ impl Carry {
         Some((tries, Effect::Pause { duration: backoff(tries), jitter: true }))
     }
 
-    fn done(self, identifier: &str, attributes: Option<&Map<String, Value>>) -> Next<Self> {
+    fn done(self, identifier: &PhysicalId, attributes: Option<&Map<String, Value>>) -> Next<Self> {
         let changes = completed(&self.intent, identifier, attributes);
         let outcome = Outcome::Done { identifier: identifier.to_owned() };
         self.end(Carried::Done, outcome, changes)
@@ -467,8 +468,14 @@ impl Carry {
     }
 
     /// Ends a call that has failed or was refused. `named` is the identifier in the response.
-    fn fail(self, named: Option<&str>, code: &str, message: &str, may_have_changed: bool) -> Next<Self> {
-        let Intent { operation, logical_id, type_name, .. } = &self.intent;
+    fn fail(
+        self,
+        named: Option<&PhysicalId>,
+        code: &str,
+        message: &str,
+        may_have_changed: bool,
+    ) -> Next<Self> {
+        let Intent { operation, address: logical_id, type_name, .. } = &self.intent;
         if *operation == Operation::Delete {
             let identifier = self.own_identifier();
             // A resource that does not exist counts as deleted (requirement P4).
@@ -477,7 +484,7 @@ impl Carry {
             }
             if let Some(error) = stays_by_design(&self.intent, message) {
                 let warn =
-                    Effect::Warn { logical_id: logical_id.clone(), identifier: identifier.clone(), error };
+                    Effect::Warn { address: logical_id.clone(), identifier: identifier.clone(), error };
                 return self.on(Carrying::Leaving { identifier }, warn);
             }
         }
@@ -493,7 +500,7 @@ impl Carry {
         }
         let mut error = failed_call(&self.budget.key, *operation, logical_id, type_name, code, message);
         // Nothing proves that the handler has made what it names, so that is not deleted.
-        if let Some(other) = named.filter(|named| self.intent.identifier.as_deref() != Some(named))
+        if let Some(other) = named.filter(|named| self.intent.identifier.as_ref() != Some(named))
             && *operation == Operation::Update
             && schema::is_custom(type_name)
         {

@@ -17,9 +17,10 @@ pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call};
 use super::journal::{Entry, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, only};
+use crate::address::ResourceAddress;
 use crate::error::Error;
 use crate::input::options::Wait;
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::plan;
 use crate::plan::update_route::falls_back;
 use crate::provider::{Intent, Open, ProviderKind, mark};
@@ -70,12 +71,12 @@ const IN_USE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Request {
-    pub logical_id: String,
+    pub address: ResourceAddress,
     pub operation: Operation,
-    pub type_name: String,
+    pub type_name: ResourceType,
     /// The key of the part that the call is about. It is empty for a type that is not expanded.
     pub part: String,
-    pub identifier: Option<String>,
+    pub identifier: Option<PhysicalId>,
     /// The desired state or the patch, with placeholders for its secrets. It is `Value::Null` for a delete,
     /// except for that of a custom resource, or one with a last snapshot.
     pub body: Value,
@@ -89,9 +90,9 @@ pub struct Request {
     pub otherwise: Vec<Change>,
     pub provider: ProviderKind,
     /// See [`Intent::unused_name`].
-    pub unused_name: Option<String>,
+    pub unused_name: Option<PhysicalId>,
     /// See [`Intent::latest`].
-    pub latest: Option<String>,
+    pub latest: Option<PhysicalId>,
     /// See [`Intent::denies_replacement`].
     pub denies_replacement: bool,
     /// See [`Intent::has_fallback`].
@@ -107,9 +108,14 @@ pub struct Request {
 
 impl Request {
     /// Creates a call for a whole resource, without identifier, body and secrets.
-    pub fn new(operation: Operation, logical_id: &str, type_name: &str, then: Vec<Change>) -> Self {
+    pub fn new(
+        operation: Operation,
+        address: &ResourceAddress,
+        type_name: &ResourceType,
+        then: Vec<Change>,
+    ) -> Self {
         Self {
-            logical_id: logical_id.to_owned(),
+            address: address.to_owned(),
             operation,
             type_name: type_name.to_owned(),
             part: String::new(),
@@ -193,7 +199,7 @@ impl Call {
         let request = &self.request;
         let TimeBudget { nonce, key, .. } = &self.budget;
         let stack = key.stack.as_str();
-        let token = client_token(nonce, stack, &request.logical_id, request.operation, attempt);
+        let token = client_token(nonce, stack, &request.address, request.operation, attempt);
         let mut body = request.body.clone();
         let mut then = request.then.clone();
         if request.operation == Operation::Create
@@ -205,7 +211,7 @@ impl Call {
             put_states(&mut then).for_each(|state| state.set_token(mark));
             // The name of a stack tells as much, and its template would lose the marks with the next update.
             if !request.provider.is_opaque() {
-                body = plan::mark(&schema, body, stack, &request.logical_id, mark);
+                body = plan::mark(&schema, body, stack, &request.address, mark);
             }
         }
         if request.provider.responds_by_callback() {
@@ -216,7 +222,7 @@ impl Call {
         }
         Intent {
             id: format!("{attempt}"),
-            logical_id: request.logical_id.clone(),
+            address: request.address.clone(),
             operation: request.operation,
             type_name: request.type_name.clone(),
             part: request.part.clone(),
@@ -252,7 +258,7 @@ impl Call {
         self.tries += 1;
         let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
         // If the resource itself is gone, it does not help to wait for what it depends on.
-        let is_named = |arn: &String| arn.starts_with("arn:") && error.message().contains(arn);
+        let is_named = |arn: &PhysicalId| arn.starts_with("arn:") && error.message().contains(arn.as_str());
         let is_gone = code == "NotFound"
             && self.request.operation == Operation::Update
             && self.request.identifier.as_ref().is_some_and(is_named);

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use crate::name::PhysicalId;
 use crate::plan::ownership::{Remnant, is_generated};
 use crate::provider::{Fault, Intent, ProviderKind, single_resource_stack};
 use crate::resource_types::facts;
@@ -12,7 +13,11 @@ use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the
 /// identifier of the resource or part, and the attributes. If a replacement got the same physical id again,
 /// there is nothing to delete (requirement P8).
-pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<String, Value>>) -> Vec<Change> {
+pub fn completed(
+    intent: &Intent,
+    identifier: &PhysicalId,
+    attributes: Option<&Map<String, Value>>,
+) -> Vec<Change> {
     let in_stack = intent.provider.is_some_and(ProviderKind::has_own_stack);
     let mut changes = intent.then.clone();
     let mut now = None;
@@ -23,8 +28,10 @@ pub fn completed(intent: &Intent, identifier: &str, attributes: Option<&Map<Stri
             let mut attributes = attributes.clone();
             let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
             // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
-            if facts(state.resource_type()).parent_of_credential.is_none() {
-                state.set_physical_id(reference.as_ref().and_then(Value::as_str).unwrap_or(identifier));
+            if facts(state.type_name()).parent_of_credential.is_none() {
+                state.set_physical_id(
+                    &reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into(),
+                );
                 state.set_attributes(attributes);
             }
             state.set_stack(identifier);
@@ -57,12 +64,12 @@ pub(super) fn put_states(changes: &mut [Change]) -> impl Iterator<Item = &mut Re
 }
 
 /// Returns the physical id of a resource with this identifier, in the form that its state says.
-fn physical_id(state: &ResourceState, identifier: &str) -> String {
-    let type_name = state.resource_type();
+fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
+    let type_name = state.type_name();
     // A name that `Ref` returns only without a certain property would not tell which resource it is.
     let is_reference = !schema::is_custom(type_name) && facts(type_name).reference_without.is_none();
     if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
-        schema::reference(type_name, identifier, &state.model())
+        schema::reference(type_name, identifier, &state.model()).into()
     } else {
         identifier.to_owned()
     }
@@ -71,8 +78,8 @@ fn physical_id(state: &ResourceState, identifier: &str) -> String {
 /// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
 /// a run that dies before the delete does not lose it. `named` is the identifier in the response, which may be an
 /// echo of somebody else's name, so the resource state says whether there is a proof (requirement P2).
-pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<PendingDelete> {
-    let identifier = named.or(intent.identifier.as_deref()).filter(|identifier| !identifier.is_empty())?;
+pub fn remnant(intent: &Intent, named: Option<&PhysicalId>, code: &str) -> Option<PendingDelete> {
+    let identifier = named.or(intent.identifier.as_ref()).filter(|identifier| !identifier.is_empty())?;
     // Only Cloud Control names what it has not made, and a service that could not tell.
     let is_made = named.is_some()
         && code != crate::services::UNKNOWN_OWNER
@@ -92,14 +99,14 @@ pub fn remnant(intent: &Intent, named: Option<&str>, code: &str) -> Option<Pendi
     }
     state.set_physical_id(identifier);
     let is_proven = is_made
-        || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name))
+        || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name.as_str()))
         || schema::lookup(&intent.type_name)
             .is_some_and(|schema| is_generated(&schema, identifier, state.properties()));
     if is_proven { Remnant::Proven } else { Remnant::Unproven }.note(&mut state);
     if intent.provider.is_some_and(ProviderKind::has_own_stack) {
         state.set_stack(identifier);
     }
-    Some(PendingDelete { logical_id: intent.logical_id.clone(), state })
+    Some(PendingDelete::new(&intent.address, state))
 }
 
 /// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
@@ -113,10 +120,10 @@ pub fn failed_update(intent: &Intent) -> Vec<Change> {
         return Vec::new();
     }
     let failed = intent.then.iter().filter_map(|change| match change {
-        Change::Put { logical_id, state } => {
-            let logical_id = logical_id.clone();
+        Change::Put { address, state } => {
+            let address = address.clone();
             let call = intent.client_token.clone();
-            Some(Change::FailedUpdate { logical_id, state: state.clone(), call })
+            Some(Change::FailedUpdate { address, state: state.clone(), call })
         }
         _ => None,
     });
@@ -142,11 +149,11 @@ mod tests {
             state
         };
         let update = |properties: Value| Intent {
-            then: vec![Change::Put { logical_id: "Queue".into(), state: of(properties) }],
+            then: vec![Change::Put { address: "Queue".into(), state: of(properties) }],
             ..intent("1", Operation::Update)
         };
         let mut record = Record::new(&RecordKey::parse("S", "us-east-1").unwrap());
-        record.put_resource("Queue", of(json!({"A": 1, "B": 1, "C": 1})));
+        record.put_resource(&"Queue".into(), of(json!({"A": 1, "B": 1, "C": 1})));
         // The second update fails like the first one, and the third one is a rollback that fails too.
         for properties in
             [json!({"A": 2, "B": 1}), json!({"A": 3, "B": 1, "C": 1}), json!({"A": 1, "B": 1, "C": 1})]
@@ -171,20 +178,21 @@ mod tests {
         let create = intent("1", Operation::Create);
         let part = Intent { part: "0".into(), type_name: "AWS::IAM::RolePolicy".into(), ..create.clone() };
         let left = |intent: &Intent, identifier: &str, code: &str| {
-            remnant(intent, Some(identifier), code)
+            remnant(intent, Some(&identifier.into()), code)
                 .map(|left| (left.state.resource_type().to_owned(), left.state.physical_id().to_owned()))
         };
         let some = |type_name: &str, id: &str| Some((type_name.to_owned(), id.to_owned()));
         assert_eq!(left(&create, "q", "NotStabilized"), some("AWS::SQS::Queue", "q"));
         assert_eq!(left(&part, "p|r", "NotStabilized"), some("AWS::IAM::RolePolicy", "p|r"));
         assert_eq!(left(&create, "", "NotStabilized"), None);
-        let proof =
-            |intent: &Intent| Remnant::of(&remnant(intent, Some("url/q"), "Throttling").unwrap().state);
+        let proof = |intent: &Intent| {
+            Remnant::of(&remnant(intent, Some(&"url/q".into()), "Throttling").unwrap().state)
+        };
         assert_eq!(proof(&create), Some(Remnant::Unproven));
         assert_eq!(proof(&Intent { unused_name: Some("q".into()), ..create.clone() }), Some(Remnant::Proven));
         let by_service = Intent { provider: Some(ProviderKind::Service), ..create.clone() };
         assert_eq!(proof(&by_service), Some(Remnant::Proven));
-        let of_anybody = remnant(&by_service, Some("url/q"), crate::services::UNKNOWN_OWNER).unwrap();
+        let of_anybody = remnant(&by_service, Some(&"url/q".into()), crate::services::UNKNOWN_OWNER).unwrap();
         assert_eq!(Remnant::of(&of_anybody.state), Some(Remnant::Unproven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
         assert_eq!(left(&create, "q", "ResourceConflict"), None);
@@ -199,11 +207,11 @@ mod tests {
         let mut intent = intent("1", Operation::Create);
         intent.then.push(later("old"));
         let Value::Object(attributes) = json!({"Arn": "a"}) else { return };
-        let changes = completed(&intent, "new", Some(&attributes));
+        let changes = completed(&intent, &"new".into(), Some(&attributes));
         assert_eq!(changes[1], later("old"));
         let Change::Put { state: put, .. } = &changes[0] else { panic!("{changes:?}") };
         assert_eq!((put.physical_id(), &put.attributes()["Arn"]), ("new", &json!("a")));
-        assert_eq!(completed(&intent, "old", None).len(), 1);
+        assert_eq!(completed(&intent, &"old".into(), None).len(), 1);
     }
 
     #[test]
@@ -212,9 +220,9 @@ mod tests {
         let old = Change::Later(PendingDelete { logical_id: "Thing".into(), state: custom("one") });
         let mut update = intent("1", Operation::Update);
         update.type_name = "Custom::Thing".into();
-        update.then = vec![Change::Put { logical_id: "Thing".into(), state: custom("one") }, old.clone()];
+        update.then = vec![Change::Put { address: "Thing".into(), state: custom("one") }, old.clone()];
         let of = |identifier: &str| {
-            let changes = completed(&update, identifier, None);
+            let changes = completed(&update, &identifier.into(), None);
             let Change::Put { state, .. } = &changes[0] else { panic!("{changes:?}") };
             (state.physical_id().to_owned(), changes[1..].to_vec())
         };

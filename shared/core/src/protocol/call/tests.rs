@@ -26,16 +26,16 @@ fn budget() -> TimeBudget {
 fn request(operation: Operation) -> Request {
     let state = ResourceState::new("AWS::SQS::Queue", "");
     let (body, then) = match operation {
-        Operation::Create => (json!({}), vec![Change::Put { logical_id: "Queue".into(), state }]),
-        Operation::Update => (json!([]), vec![Change::Put { logical_id: "Queue".into(), state }]),
-        Operation::Delete => (Value::Null, vec![Change::Remove { logical_id: "Queue".into() }]),
+        Operation::Create => (json!({}), vec![Change::Put { address: "Queue".into(), state }]),
+        Operation::Update => (json!([]), vec![Change::Put { address: "Queue".into(), state }]),
+        Operation::Delete => (Value::Null, vec![Change::Remove { address: "Queue".into() }]),
     };
     let identifier = (operation != Operation::Create).then(|| "url".to_owned());
     Request {
-        identifier,
+        identifier: identifier.map(Into::into),
         body,
         has_new_permissions: true,
-        ..Request::new(operation, "Queue", "AWS::SQS::Queue", then)
+        ..Request::new(operation, &"Queue".into(), &"AWS::SQS::Queue".into(), then)
     }
 }
 
@@ -43,7 +43,7 @@ fn progress(status: Status, identifier: Option<&str>) -> Reply {
     Reply::ProviderResult(Ok(Progress {
         request_token: "token".into(),
         status,
-        identifier: identifier.map(str::to_owned),
+        identifier: identifier.map(str::to_owned).map(Into::into),
         model: None,
         retry_after: None,
     }))
@@ -251,7 +251,7 @@ fn an_update_that_failed_may_have_changed_something_and_one_that_was_refused_has
 #[test]
 fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
     const BALANCER: &str = "AWS::ElasticLoadBalancingV2::LoadBalancer";
-    let token = client_token("n", "Web", "Balancer", Operation::Create, 1);
+    let token = client_token("n", "Web", &"Balancer".into(), Operation::Create, 1);
     let model = |token: &str| {
         let tags = json!([{"Key": "cdkd:token", "Value": token}]);
         Reply::Model(Ok(Some(json!({"LoadBalancerArn": "arn", "DNSName": "web.example", "Tags": tags}))))
@@ -261,9 +261,11 @@ fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
     let create = |generation: u64, script: Vec<Reply>| {
         let mut state = ResourceState::new(BALANCER, "");
         state.set_generation(generation);
-        let then = vec![Change::Put { logical_id: "Balancer".into(), state }];
-        let request =
-            Request { body: json!({}), ..Request::new(Operation::Create, "Balancer", BALANCER, then) };
+        let then = vec![Change::Put { address: "Balancer".into(), state }];
+        let request = Request {
+            body: json!({}),
+            ..Request::new(Operation::Create, &"Balancer".into(), &BALANCER.into(), then)
+        };
         let mut states = Vec::new();
         let (said, end) = play_and(Call::new(budget(), request), script, |entry| {
             if let Entry::Change(Change::Put { state, .. }) = entry {
@@ -303,7 +305,7 @@ fn p30_a_resource_goes_on_record_as_soon_as_others_can_use_it() {
 #[test]
 fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
     const SITE: &str = "AWS::CloudFront::Distribution";
-    let token = client_token("n", "Web", "Site", Operation::Create, 1);
+    let token = client_token("n", "Web", &"Site".into(), Operation::Create, 1);
     let tags = json!([{"Key": "cdkd:token", "Value": mark(&token)}]);
     let model = || Reply::Model(Ok(Some(json!({"Id": "E1", "DomainName": "d1.example", "Tags": tags}))));
     let working = || progress(Status::InProgress, Some("E1"));
@@ -317,8 +319,8 @@ fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
         ),
     ];
     for (wait, script, expected) in table {
-        let then = vec![Change::Put { logical_id: "Site".into(), state: ResourceState::new(SITE, "") }];
-        let request = Request::new(Operation::Create, "Site", SITE, then);
+        let then = vec![Change::Put { address: "Site".into(), state: ResourceState::new(SITE, "") }];
+        let request = Request::new(Operation::Create, &"Site".into(), &SITE.into(), then);
         let mut last = None;
         let call = Call::new(budget(), Request { body: json!({}), wait, ..request });
         let (said, end) = play_and(call, script, |entry| {
@@ -541,7 +543,7 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
 
     let patch = Intent {
         has_fallback: true,
-        type_name: "AWS::Connect::User".to_owned(),
+        type_name: "AWS::Connect::User".into(),
         ..intent("1", Operation::Update)
     };
     assert!(!super::is_final(&failure("InvalidRequest", ""), &patch, minutes(20), true, "cdkd-exec"));

@@ -2,15 +2,15 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::provider::Intent;
 use crate::provider::temporary_stack::CANNOT_IMPORT;
 use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 use crate::services::Operation;
-use crate::state::tree::{key_of, parts};
 
 /// Returns the attributes of a resource that are kept: those that AWS set and those that name the resource.
 /// Secrets that AWS generated are masked.
@@ -36,14 +36,17 @@ pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
 }
 
 /// Returns the [`attributes`] of a resource if its identifier contains all of them.
-pub(crate) fn attributes_of_identifier(schema: &TypeSchema, identifier: &str) -> Option<Map<String, Value>> {
+pub(crate) fn attributes_of_identifier(
+    schema: &TypeSchema,
+    identifier: &PhysicalId,
+) -> Option<Map<String, Value>> {
     let model = model_of_identifier(schema, identifier);
     let is_complete = names_of_attributes(schema).all(|name| model.get(name).is_some());
     is_complete.then(|| attributes(schema, &model))
 }
 
 /// Returns what the identifier of a resource says about it.
-pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &str) -> Value {
+pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) -> Value {
     let parts: Vec<&str> = match schema.primary_identifier.len() {
         1 => vec![identifier],
         _ => identifier.split('|').collect(),
@@ -55,7 +58,7 @@ pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &str) -> Valu
 /// Returns a warning if AWS cannot delete a resource now, and nothing has to be done about it. The resource then counts as deleted.
 pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
     let kept = facts(&intent.type_name).stays_by_design.filter(|kept| message.contains(kept.refusal))?;
-    Some(Error::new(Code::ProvisioningFailed, (kept.warning)(&intent.logical_id)))
+    Some(Error::new(Code::ProvisioningFailed, (kept.warning)(&intent.address)))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,8 +235,8 @@ fn lacks_permissions(message: &str, acting_role: &str) -> bool {
 pub(crate) fn failed_call(
     key: &RecordKey,
     operation: Operation,
-    id: &str,
-    type_name: &str,
+    address: &ResourceAddress,
+    type_name: &ResourceType,
     code: &str,
     message: &str,
 ) -> Error {
@@ -266,9 +269,9 @@ pub(crate) fn failed_call(
         "ServiceLimitExceeded" => "raise the quota, or delete what is not needed",
         _ => "the message comes from the AWS service; correct the cause and start the run again",
     };
-    let (path, logical_id) = parts(id);
+    let (path, logical_id) = address.parts();
     // The error names a nested stack by its record (requirement E8).
-    let nested = (!path.is_empty()).then(|| key_of(key, path).stack);
+    let nested = (!path.is_empty()).then(|| path.record_key(key).stack);
     let of = nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
     let error = Error::new(
         Code::ProvisioningFailed,
@@ -291,13 +294,13 @@ pub(super) fn unknown(intent: &Intent) -> Error {
         format!(
             "an earlier run meant to {} `{}` ({}), and it can no longer be determined whether that happened",
             intent.operation.name(),
-            intent.logical_id,
+            intent.address,
             intent.type_name
         ),
     )
     .hint("look for the resource by its tag `cdkd:logical-id`; delete it or bring it under its name, then remove the journal of the stack")
-    .detail("logicalId", intent.logical_id.as_str())
-    .detail("type", intent.type_name.as_str())
+    .detail("logicalId", &intent.address)
+    .detail("type", &intent.type_name)
 }
 
 #[cfg(test)]
@@ -314,7 +317,7 @@ mod tests {
         ];
         for (type_name, identifier, expected) in table {
             let schema = schema::lookup(type_name).unwrap();
-            let found = attributes_of_identifier(&schema, identifier).map(Value::Object);
+            let found = attributes_of_identifier(&schema, &identifier.into()).map(Value::Object);
             assert_eq!(found, expected, "{type_name}");
         }
     }

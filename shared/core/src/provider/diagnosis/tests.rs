@@ -42,7 +42,7 @@ fn diagnosed(
     let progress = Progress {
         request_token: String::new(),
         status: Status::Failed { code: code.to_owned(), message: String::new() },
-        identifier: Some("arn:aws:ecs:eu-west-1:123456789012:service/shop/web|shop".to_owned()),
+        identifier: Some("arn:aws:ecs:eu-west-1:123456789012:service/shop/web|shop".into()),
         model: None,
         retry_after: None,
     };

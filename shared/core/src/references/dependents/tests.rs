@@ -33,7 +33,7 @@ fn built_on(export: &str, value: &str) -> Value {
 /// Finds the holders of the old queue of `Net`.
 fn dependents(stacks: &[(&str, Record)]) -> Dependents {
     let mut owner = record("Net", json!({}));
-    owner.put_resource("Old", ResourceState::new("AWS::SQS::Queue", OLD));
+    owner.put_resource(&"Old".into(), ResourceState::new("AWS::SQS::Queue", OLD));
     let extracts: Vec<_> =
         stacks.iter().map(|(name, record)| (key(name), RecordReferences::of(record))).collect();
     find(

@@ -19,8 +19,9 @@ use super::extract::{RecordReferences, digest};
 use super::read_values::Match;
 use super::readers::{self, Outputs};
 use super::scan::cannot_say;
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::state::{CfnImport, Import, OutputRead};
 
 /// The form in which a picture is returned.
@@ -59,9 +60,9 @@ pub struct Picture {
 struct StackNode {
     key: RecordKey,
     /// The exports that other stacks can import now.
-    exports: Vec<String>,
+    exports: Vec<ExportName>,
     /// The exports that a run is taking away, or was taking away when it died.
-    withdrawing: Vec<String>,
+    withdrawing: Vec<ExportName>,
     retired: Vec<Retired>,
     reads: Vec<Read>,
 }
@@ -69,8 +70,8 @@ struct StackNode {
 /// A retired export, and what it waits for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Retired {
-    pub export: String,
-    pub resources: BTreeSet<String>,
+    pub export: ExportName,
+    pub resources: BTreeSet<ResourceAddress>,
     pub importers: BTreeSet<RecordKey>,
     /// Whether stacks of CloudFormation may import it.
     #[serde(skip)]
@@ -162,17 +163,19 @@ pub fn of<'r>(
         for Import { export_name, source_stack, source_region } in &reads.imports {
             let source = source(source_stack, source_region);
             let producer = of(&source);
-            let value = producer.and_then(|producer| producer.exports.get(export_name));
-            let built_on = record.built_on.get(export_name);
+            let value = producer.and_then(|producer| producer.exports.get(export_name.as_str()));
+            let built_on = record.built_on.get(export_name.as_str());
             // Older deploys did not record the value that they used. Then the import counts as stale if any
             // consumer may still have an earlier value of the export.
-            let superseded = producer.is_some_and(|producer| producer.superseded.contains(export_name));
-            let withdrawn = producer.is_some_and(|producer| producer.withdrawing.contains(export_name));
+            let superseded = producer
+                .is_some_and(|producer| producer.superseded.contains(ExportName::borrowed(export_name)));
+            let withdrawn = producer
+                .is_some_and(|producer| producer.withdrawing.contains(ExportName::borrowed(export_name)));
             all.push(Read {
                 stale: value
                     .is_some_and(|value| built_on.map_or(superseded, |built_on| digest(value) != *built_on)),
                 missing: value.is_none() && !withdrawn,
-                retired: producer.is_some_and(|producer| producer.retired.contains_key(export_name)),
+                retired: producer.is_some_and(|producer| producer.retired.contains_key(export_name.as_str())),
                 ..Read::new(Kind::Strong, export_name, source)
             });
         }
@@ -243,7 +246,7 @@ impl Picture {
     }
 
     /// Returns the retired exports that stacks of CloudFormation may import, each with its stack and its importers so far.
-    pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, String, &mut BTreeSet<RecordKey>)> {
+    pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, ExportName, &mut BTreeSet<RecordKey>)> {
         let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
             let in_proxy = retired.iter_mut().filter(|retired| retired.is_in_proxy);
             in_proxy.map(|retired| (key.clone(), retired.export.clone(), &mut retired.importers))

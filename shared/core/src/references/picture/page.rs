@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use super::layout::{HEIGHT, Layout, Slot};
 use super::routes::{Point, routes};
 use crate::assembly::automatic_output;
+use crate::name::ExportName;
 
 use super::{Drawing, Kind, Line, Picture, StackNode};
 use crate::html::{escaped, fill};
@@ -114,7 +115,7 @@ fn svg(drawing: &Drawing<'_>) -> String {
             Some(stack) => ("", several(stack.exports.len(), "export")),
         };
         let exports = stack.iter().flat_map(|stack| stack.exports.iter().chain(&stack.withdrawing));
-        let exports = exports.map(String::as_str).collect::<Vec<_>>().join(", ");
+        let exports = exports.map(ExportName::as_str).collect::<Vec<_>>().join(", ");
         let text = escaped(&format!("{} {} {exports}", place.name, place.region).to_lowercase());
         let _ = writeln!(
             out,

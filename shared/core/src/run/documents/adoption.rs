@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::address::ResourceAddress;
 use crate::error::{Cause, Code, Error, Result};
 use crate::json::edit_strings;
+use crate::name::{LogicalId, PhysicalId, ResourceType};
 use crate::run::document;
 use crate::secrets::attribute_store::AttributeStore;
 use crate::secrets::chance::{KnownTexts, is_arn, is_id_of_ec2};
@@ -35,15 +37,15 @@ document!(Survey, "survey.json", execution);
 /// The ids of the resources of a stack that were read. Their models may have secrets, so they are not kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readings {
-    pub found: BTreeSet<String>,
-    pub missing: BTreeSet<String>,
+    pub found: BTreeSet<ResourceAddress>,
+    pub missing: BTreeSet<ResourceAddress>,
 }
 
 /// An attribute that a template uses, and that cannot be read from its resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UsedAttribute {
-    pub logical_id: String,
+    pub logical_id: LogicalId,
     pub name: String,
     #[serde(default)]
     pub visibility: Visibility,
@@ -126,7 +128,11 @@ impl Probing {
                 .chain(&self.untold)
                 .any(|probe| probe.logical_id == *logical_id && probe.attribute == *name)
             {
-                open.push(Probe { logical_id: logical_id.clone(), attribute: name.clone(), is_list: false });
+                open.push(Probe {
+                    logical_id: logical_id.to_string(),
+                    attribute: name.clone(),
+                    is_list: false,
+                });
             }
         }
         Ok((!open.is_empty()).then_some(open))
@@ -138,7 +144,7 @@ impl Probing {
     }
 
     /// Returns the attributes of a resource that were probed.
-    pub fn attributes(&self, logical_id: &str) -> Vec<&UsedAttribute> {
+    pub fn attributes(&self, logical_id: &LogicalId) -> Vec<&UsedAttribute> {
         self.wanted.iter().filter(|used| used.logical_id == logical_id).collect()
     }
 }
@@ -203,7 +209,7 @@ pub fn how_to_undo(stacks: &str, region: &str) -> String {
 }
 
 /// Returns the warning about a resource that somebody has deleted.
-pub fn warning_of_missing(id: &str, type_name: &str, physical_id: &str) -> String {
+pub fn warning_of_missing(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> String {
     format!("`{id}` ({type_name}) does not exist any more as `{physical_id}`; the next deploy creates it")
 }
 
@@ -227,7 +233,7 @@ mod tests {
 
     fn used(name: &str, visibility: Visibility) -> UsedAttribute {
         UsedAttribute {
-            logical_id: "C".to_owned(),
+            logical_id: "C".parse().unwrap(),
             name: name.to_owned(),
             visibility,
             delimiters: ["@".to_owned()].into(),
@@ -258,7 +264,7 @@ mod tests {
         visible.add("table-of-shop");
         let resource = ProbedResource {
             secret: "",
-            attributes: probing.attributes("C"),
+            attributes: probing.attributes(&"C".parse().unwrap()),
             stacks: BTreeSet::new(),
             visible,
         };

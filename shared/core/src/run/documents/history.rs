@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::config::{RunConfig, StackOfLevel};
+use crate::address::ResourceAddress;
 use crate::assembly::input::Claims;
 use crate::digest::Digest;
 use crate::error::Result;
@@ -124,13 +125,10 @@ impl StoredEntry {
                 return None;
             }
 
-            let change = self
-                .entry
-                .changes
-                .iter()
-                .find(|change| change.retained.as_deref() == Some(state.physical_id()));
+            let change =
+                self.entry.changes.iter().find(|change| change.retained.as_deref() == Some(state.id()));
             Some(Retained {
-                id: published.or(change.map(|change| &change.logical_id)).map(String::as_str),
+                id: published.or(change.map(|change| ResourceAddress::borrowed(&change.logical_id))),
                 state,
             })
         })
@@ -145,13 +143,9 @@ impl StoredEntry {
         let deploy = stack.record.deploy().unwrap_or_default();
         let failing = stuck(&plan.deletes);
         let is_left_over = |step: &Step| {
-            let id = if step.id == step.logical_id {
-                step.id.clone()
-            } else {
-                Deploy::pending_id(&step.logical_id)
-            };
-            step.operation == Operation::Delete
-                && (deploy.left_over.contains(&id) || failing.contains(&step.id))
+            let id =
+                if step.id == step.address { step.id.clone() } else { step.address.all_pending_deletes() };
+            step.operation == Operation::Delete && (deploy.has_left_over(&id) || failing.contains(&step.id))
         };
 
         Ok(!changing_steps(plan).all(is_left_over)
@@ -177,10 +171,10 @@ impl StoredEntry {
         let is_lost = |step: &Step| lost.iter().any(|(other, _)| other.id == step.id);
         let change = |step: &Step| Change {
             operation: step.operation,
-            logical_id: step.logical_id.clone(),
-            type_name: step.type_name.clone(),
+            logical_id: step.address.to_string(),
+            type_name: step.type_name.to_string(),
             retained: if step.operation == Operation::Retain && !is_lost(step) {
-                step.identifier.clone()
+                step.identifier.clone().map(String::from)
             } else {
                 None
             },
@@ -194,7 +188,7 @@ impl StoredEntry {
             // A stack that leaves gives up what it fails to delete a second time. A rollback finds out whether that still exists.
             let may_be_abandoned = own.reason.leaves()
                 && state.failed_delete().is_some()
-                && holds_data(state.resource_type())
+                && holds_data(state.type_name())
                 && Earlier::Retained(state).can_return();
             let removal = match state.destination() {
                 Some(to) => {
@@ -210,9 +204,9 @@ impl StoredEntry {
             };
             Some((identity_of(state), removal))
         };
-        let moved = |id: &str| {
-            let to = ResourceLocation { stack: own.stack.clone(), logical_id: id.to_owned() };
-            Some(Moved { from: record.view(id)?.arrival()?.from, to })
+        let moved = |address: &ResourceAddress| {
+            let to = ResourceLocation::new(&own.stack, address);
+            Some(Moved { from: record.view(address)?.arrival()?.from, to })
         };
         let is_own = |level: &&StackOfLevel| {
             task.stack(&level.key()).is_ok_and(|config| config.reason != StackReason::Follower)
@@ -232,8 +226,13 @@ impl StoredEntry {
                 .cloned()
                 .collect(),
             changes: changing_steps(plan).map(change).collect(),
-            moves: record.arrivals().filter_map(moved).collect(),
-            imported: own.existing.keys().filter(|id| record.view(id).is_none()).cloned().collect(),
+            moves: record.arrived_resources().filter_map(moved).collect(),
+            imported: own
+                .existing
+                .keys()
+                .filter(|address| record.view(address).is_none())
+                .map(String::from)
+                .collect(),
         };
         let settings = if own.reason.leaves() { record.deploy() } else { None };
         let settings = settings.unwrap_or_default();
@@ -263,7 +262,7 @@ pub(super) fn only_follows(stack: &UnplannedStack) -> bool {
     let record = &stack.record;
     let was_pruned =
         record.deploy().is_some_and(|deploy| deploy.is_dissolving) && before(stack) == Before::Other;
-    let mut states = record.resources().chain(record.pending_states());
+    let mut states = record.resource_states().chain(record.pending_resources());
     let ends_prune = stack.reason().leaves()
         && stack.restoration().is_none()
         && was_pruned
@@ -275,14 +274,14 @@ pub(super) fn only_follows(stack: &UnplannedStack) -> bool {
 
 /// Whether a resource with data could be found again after its stack is gone, without mistaking a later one of its name for it.
 fn may_outlive_stack(state: &ResourceState) -> bool {
-    holds_data(state.resource_type()) && (!is_deleted(state) || has_generated_id(state))
+    holds_data(state.type_name()) && (!is_deleted(state) || has_generated_id(state))
 }
 
 /// Whether an import comes from another stack than before. It can go back there only in a run that has its consumers.
 fn gets_other_producer(stack: &UnplannedStack, plan: &Plan) -> bool {
     let mut imports = stack.records().flat_map(|(_, record)| record.reads::<Import>().unwrap_or_default());
     imports.any(|import| {
-        let found = plan.imports.exports.get(&import.export_name);
+        let found = plan.imports.exports.get(import.export());
         found.is_some_and(|found| found.producer.stack.as_str() != import.source_stack)
     })
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::saved_plan::digest;
+use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::plan::losses::loses_data;
 use crate::plan::restoration::identity_of;
@@ -20,7 +21,7 @@ pub struct PlanOutline {
     /// The revision that the stack has published.
     revision: Option<Digest>,
     /// The logical ids with open calls. The plan has warned that it does not know their results.
-    unfinished: BTreeSet<String>,
+    unfinished: BTreeSet<ResourceAddress>,
     /// The identities of the resources that these ids have had.
     known_resources: BTreeSet<String>,
     steps: Vec<StepOutline>,
@@ -29,7 +30,8 @@ pub struct PlanOutline {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StepOutline {
-    logical_id: String,
+    #[serde(rename = "logicalId")]
+    address: ResourceAddress,
     operation: Operation,
     /// The digest of the resource and of the properties from which the step starts.
     start: Digest,
@@ -50,7 +52,7 @@ impl PlanOutline {
         let record = &stack.record;
 
         let mut known_resources = BTreeSet::new();
-        for (id, state) in record.resources().chain(record.pending_states()) {
+        for (id, state) in record.resource_states().chain(record.pending_resources()) {
             if stack.open_calls.contains(id) {
                 known_resources.insert(identity_of(state));
             }
@@ -75,13 +77,13 @@ impl PlanOutline {
     }
 
     fn steps_for<'s>(&'s self, step: &'s StepOutline) -> impl Iterator<Item = &'s StepOutline> {
-        self.steps.iter().filter(|approved| approved.logical_id == step.logical_id)
+        self.steps.iter().filter(|approved| approved.address == step.address)
     }
 
     fn allows_operation(&self, step: &StepOutline) -> bool {
         use Operation::{Adopt, Check, Create, Delete, Note, Replace, Retain, Update};
 
-        let is_unfinished = self.unfinished.contains(&step.logical_id);
+        let is_unfinished = self.unfinished.contains(&step.address);
         let was_approved_as = |operations: &[Operation]| {
             self.steps_for(step).any(|approved| {
                 operations.contains(&approved.operation) && (is_unfinished || approved.start == step.start)
@@ -102,7 +104,7 @@ impl PlanOutline {
         let Some(removal) = &step.removal else { return true };
 
         let was_made_by_open_call =
-            self.unfinished.contains(&step.logical_id) && !self.known_resources.contains(&removal.identity);
+            self.unfinished.contains(&step.address) && !self.known_resources.contains(&removal.identity);
         let mut approved = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
 
         // No plan has shown the data of a store that the stopped run has created.
@@ -126,7 +128,7 @@ impl StepOutline {
         };
 
         Self {
-            logical_id: step.logical_id.clone(),
+            address: step.address.clone(),
             operation: step.operation,
             start: digest(start.unwrap_or_default()),
             removal,
@@ -156,11 +158,11 @@ mod tests {
                 loses_data: identity == "store",
             });
             let operation = serde_json::from_value(json!(words[0])).unwrap();
-            StepOutline { logical_id: words[1].to_owned(), operation, start: Digest::of(b""), removal }
+            StepOutline { address: words[1].into(), operation, start: Digest::of(b""), removal }
         };
         PlanOutline {
             revision: None,
-            unfinished: ["Open".to_owned()].into(),
+            unfinished: ["Open".into()].into(),
             known_resources: ["old".to_owned()].into(),
             steps: steps.split_terminator(", ").map(step).collect(),
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{EarlyStart, OutputKey};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Result, TemplateLocation};
 use crate::name::RecordKey;
 use crate::plan::{Operation, Step};
@@ -67,7 +68,7 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
 
 fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
     let is_create = |step: &Step| step.operation == Operation::Create && step.restores.is_none();
-    stack.before("").is_none() && planned.plan.steps().all(is_create)
+    stack.before(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
 }
 
 /// Returns the stacks on which one depends without taking a value. Nothing tells what it needs of them.
@@ -107,17 +108,20 @@ fn early_start(
     }
     let tree = stack.tree()?;
     // What a macro has made of a template is certain only with all values.
-    if Expansion::kept_in(&tree).get("").is_some_and(|expansion| expansion.own_macros().next().is_some()) {
+    if Expansion::kept_in(&tree)
+        .get(StackPath::root())
+        .is_some_and(|expansion| expansion.own_macros().next().is_some())
+    {
         return Ok(None);
     }
-    let template = &tree.stack("")?.template;
+    let template = &tree.stack(&StackPath::ROOT)?.template;
     let of_root =
         stack.own_reads.get("").map(|reads| uses(deployment, reads, &upstream.all)).unwrap_or_default();
-    let mut creates: BTreeMap<String, BTreeSet<OutputKey>> = BTreeMap::new();
+    let mut creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>> = BTreeMap::new();
     for step in planned.plan.applies.iter().filter(|step| is_harmless(step, template)) {
         let inherited: Option<Vec<_>> = step.needs.iter().map(|need| creates.get(need)).collect();
         let Some(inherited) = inherited else { continue };
-        let own = of_root.iter().filter(|used| used.is_in(&step.logical_id)).map(|used| &used.key);
+        let own = of_root.iter().filter(|used| used.is_in(&step.address)).map(|used| &used.key);
         let values = own.chain(inherited.into_iter().flatten()).cloned().collect();
         creates.insert(step.id.clone(), values);
     }
@@ -137,7 +141,7 @@ fn early_start(
 
 /// Whether a create in the root template changes nothing for others, and neither a rollback nor a destroy would leave it.
 fn is_harmless(step: &Step, template: &Template) -> bool {
-    let Some(resource) = template.resources.get(&step.logical_id) else { return false };
+    let Some(resource) = template.resources.get(step.address.as_str()) else { return false };
     let is_own = |role: &Value| role["Ref"].as_str().is_some_and(|id| template.resources.contains_key(id));
     is_passive(&step.type_name, &step.desired)
         && !resource.deletion_policy.is_some_and(DeletionPolicy::retains)
@@ -152,8 +156,8 @@ struct Use<'r> {
 }
 
 impl Use<'_> {
-    fn is_in(&self, logical_id: &str) -> bool {
-        self.places.iter().any(|place| place.logical_id.as_deref() == Some(logical_id))
+    fn is_in(&self, address: &ResourceAddress) -> bool {
+        self.places.iter().any(|place| place.logical_id.as_deref() == Some(address))
     }
 }
 
@@ -165,7 +169,7 @@ fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<Recor
     for (name, places) in &reads.exports {
         let known = imports.exports.get(name).map(|found| &found.producer);
         if let Some(producer) = known.or_else(|| imports.later_exports.get(name)) {
-            let key = OutputKey { producer: producer.clone(), name: name.clone() };
+            let key = OutputKey { producer: producer.clone(), name: name.to_string() };
             uses.push(Use { key, is_export: true, places });
         }
     }

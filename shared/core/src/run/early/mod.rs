@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::choice::choose;
 pub use self::round::{EarlyPlan, NextStep, ProducerStatus, Producers};
 use super::document;
+use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::references::exports::Published;
 
@@ -22,7 +23,7 @@ use crate::references::exports::Published;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlyStart {
     /// The ids of the resources to create, each with the values that it needs, also through its dependencies.
-    pub creates: BTreeMap<String, BTreeSet<OutputKey>>,
+    pub creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>>,
     /// The stacks that have to end before anything is created.
     pub barriers: BTreeSet<RecordKey>,
     /// The stacks with changes for which the turn waits directly.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{EarlyStart, OutputKey};
+use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::references::export_state::lock_of;
 use crate::references::exports::{Difference, Published};
@@ -76,7 +77,7 @@ impl EarlyStart {
     }
 
     /// Returns the ids of the resources that have all their values.
-    pub fn ready(&self, producers: &Producers) -> BTreeSet<String> {
+    pub fn ready(&self, producers: &Producers) -> BTreeSet<ResourceAddress> {
         if !self.barriers.iter().all(|key| producers.has_succeeded(key)) {
             return BTreeSet::new();
         }
@@ -89,7 +90,7 @@ impl EarlyStart {
         let mut stacks = PlannedStacks::default();
         for key in self.sources.iter().filter(|key| !producers.has_succeeded(&lock_of(key))) {
             let exports = self.exports.iter().filter(|export| export.producer == *key);
-            let names = exports.map(|export| export.name.clone()).collect();
+            let names = exports.map(|export| export.name.as_str().into()).collect();
             stacks.add_pending(key.clone(), names, producers.offered(key).cloned().unwrap_or_default());
         }
         stacks
@@ -118,7 +119,7 @@ pub struct EarlyPlan {
     pub round: usize,
     pub start: EarlyStart,
     /// The ids of the resources that this round creates, unless an earlier one has.
-    pub ready: BTreeSet<String>,
+    pub ready: BTreeSet<ResourceAddress>,
     /// The steps of all early creates. There is no plan as long as none of them is ready.
     pub plan: Option<PlanDocument>,
 }
@@ -170,7 +171,7 @@ mod tests {
                 .collect()
         };
         let start = EarlyStart {
-            creates: [("Role".to_owned(), values(&[])), ("Group".to_owned(), values(&["A", "B"]))].into(),
+            creates: [("Role".into(), values(&[])), ("Group".into(), values(&["A", "B"]))].into(),
             barriers: [key("Setup")].into(),
             needs: [key("Network")].into(),
             ..EarlyStart::default()
@@ -189,7 +190,7 @@ mod tests {
                 execution: String::new(),
                 round,
                 start: start.clone(),
-                ready: ["Role".to_owned()].into(),
+                ready: ["Role".into()].into(),
                 plan: None,
             };
             assert_eq!(start.ready(&producers).len(), ready, "{producers:?}");

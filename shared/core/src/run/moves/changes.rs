@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use indexmap::{IndexMap, IndexSet};
 
 use super::Move;
+use crate::address::{ResourceAddress, StackPath};
 use crate::json::strings;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;
@@ -25,7 +26,7 @@ use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
 /// Returns the first changes of a stack.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
-    let put = |(logical_id, state): (String, ResourceState)| Change::Put { logical_id, state };
+    let put = |(address, state): (ResourceAddress, ResourceState)| Change::Put { address, state };
     let nested: IndexMap<_, _> =
         moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
     let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
@@ -34,45 +35,44 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     if own.is_empty() {
         return changes;
     }
-    let renamed = |id: String| {
+    let renamed = |id: ResourceAddress| {
         // After a swap, the old id has another resource, and all dependencies have their new names.
-        let is_swapped =
-            |moved: &Move| record.view(&id).is_some_and(|state| state.physical_id() != moved.physical_id);
+        let is_swapped = |moved: &Move| record.view(&id).is_some_and(|state| state.id() != moved.physical_id);
         let found =
-            own.iter().find(|moved| !moved.crosses() && moved.from.logical_id == id && !is_swapped(moved));
-        found.map_or(id, |moved| moved.to.logical_id.clone())
+            own.iter().find(|moved| !moved.crosses() && moved.from.address() == id && !is_swapped(moved));
+        found.map_or(id, |moved| moved.to.address().clone())
     };
-    let leave = |id: &str, state: ResourceState, leaving: &Move| {
+    let leave = |id: &ResourceAddress, state: ResourceState, leaving: &Move| {
         if leaving.crosses() {
             Change::Later(pending(id, &state.departed(&leaving.to)))
         } else {
-            put((leaving.to.logical_id.clone(), state.arrived(&leaving.from, &leaving.to)))
+            put((leaving.to.address().clone(), state.arrived(&leaving.from, &leaving.to)))
         }
     };
     // A resource that has not arrived may be sent elsewhere.
     for (left, to) in record.departures() {
         let is_it = |moved: &&&Move| {
-            moved.from.logical_id == left.logical_id
-                && moved.physical_id == left.state.physical_id()
-                && moved.to != to
+            moved.from.address() == left.address() && moved.physical_id == left.state.id() && moved.to != to
         };
         if let Some(leaving) = own.iter().find(is_it) {
-            changes.extend([Change::Forget(left.clone()), leave(&left.logical_id, left.state, leaving)]);
+            changes
+                .extend([Change::Forget(left.clone()), leave(left.address(), left.state.clone(), leaving)]);
         }
     }
     // One resource may take the place that another leaves, so all places are vacated first.
     let mut placed = Vec::new();
-    for (id, found) in record.resources() {
+    for (id, found) in record.resource_states() {
         if evicts(key, moves, id, found) {
             continue;
         }
         let mut state = found.clone();
-        state.set_dependencies(&found.dependencies().into_iter().map(renamed).collect::<Vec<_>>());
+        state.set_dependencies(&found.dependency_list().into_iter().map(renamed).collect::<Vec<_>>());
         let Some(leaving) =
-            own.iter().find(|moved| moved.from.logical_id == id && moved.physical_id == state.physical_id())
+            own.iter().find(|moved| moved.from.address() == id && moved.physical_id == state.id())
         else {
-            changes
-                .extend((state.dependencies() != found.dependencies()).then(|| put((id.to_owned(), state))));
+            changes.extend(
+                (state.dependency_list() != found.dependency_list()).then(|| put((id.to_owned(), state))),
+            );
             continue;
         };
         keep_id_in_stack(id, &mut state);
@@ -81,7 +81,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
             // delete would affect.
             state.add_former_outputs(outputs_naming(key, record, id, found));
         }
-        changes.push(Change::Remove { logical_id: id.to_owned() });
+        changes.push(Change::Remove { address: id.to_owned() });
         placed.push(leave(id, state, leaving));
     }
     changes.extend(placed);
@@ -89,27 +89,33 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
 }
 
 /// Whether a resource has to make room for another, and does not move itself.
-fn evicts(key: &RecordKey, moves: &[Move], id: &str, state: &ResourceState) -> bool {
-    let is_it = |moved: &Move| moved.physical_id == state.physical_id();
-    let wants_place = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.logical_id == id;
-    let takes_it = |moved: &Move| moved.leaves(key) && moved.from.logical_id == id && is_it(moved);
+fn evicts(key: &RecordKey, moves: &[Move], address: &ResourceAddress, state: &ResourceState) -> bool {
+    let is_it = |moved: &Move| moved.physical_id == state.id();
+    let wants_place = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.address() == address;
+    let takes_it = |moved: &Move| moved.leaves(key) && moved.from.address() == address && is_it(moved);
     moves.iter().any(|moved| wants_place(moved) && !is_it(moved)) && !moves.iter().any(takes_it)
 }
 
 /// Returns the changes that turn each displaced resource into a pending delete.
 fn evictions(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let mut changes = Vec::new();
-    for (id, state) in record.resources().filter(|(id, state)| evicts(key, moves, id, state)) {
+    for (id, state) in record.resource_states().filter(|(id, state)| evicts(key, moves, id, state)) {
         changes.push(Change::Later(pending(id, state)));
-        changes.push(Change::Remove { logical_id: id.to_owned() });
+        changes.push(Change::Remove { address: id.to_owned() });
     }
     changes
 }
 
 /// Returns the outputs of a stack that name one of its resources (requirement G13). A reader may also have
 /// got the id or an attribute from an output that is gone or has changed since.
-fn outputs_naming(key: &RecordKey, record: &Record, id: &str, state: &ResourceState) -> ReadValues {
-    let resource = RemovedResources::new(record, [id.to_owned()].into(), &[(id, String::new(), state)]);
+fn outputs_naming(
+    key: &RecordKey,
+    record: &Record,
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> ReadValues {
+    let resource =
+        RemovedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
     let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());
     let read = |output_name: &str| OutputRead {
         source_stack: key.stack.to_string(),
@@ -128,9 +134,9 @@ pub fn in_transit(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<(Move
     let with_move = record.departures().into_iter().filter_map(|(left, to)| {
         let is_it = |moved: &&Move| {
             moved.leaves(key)
-                && moved.from.logical_id == left.logical_id
+                && moved.from.address() == left.address()
                 && moved.to == to
-                && moved.physical_id == left.state.physical_id()
+                && moved.physical_id == left.state.id()
         };
         Some((moves.iter().find(is_it)?.clone(), left.state))
     });
@@ -146,40 +152,40 @@ pub fn arrivals(
 ) -> Vec<Change> {
     let mut changes = Vec::new();
     // The arriving resources that each resource of the stack names.
-    let mut used = IndexMap::<&str, Vec<String>>::new();
-    for (moved, state) in in_transit
-        .iter()
-        .filter(|(moved, _)| moved.enters(key) && record.view(&moved.to.logical_id).is_none())
+    let mut used = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
+    for (moved, state) in
+        in_transit.iter().filter(|(moved, _)| moved.enters(key) && record.view(moved.to.address()).is_none())
     {
         // A resource that comes back has not been let go yet.
         let earlier = record.departures().into_iter().filter(|(left, _)| left.state.has_same_id(state));
         let earlier: Vec<_> = earlier.map(|(left, _)| left).collect();
         // What it was built on here is still on record.
-        let mut dependencies: Vec<String> =
-            earlier.iter().flat_map(|left| left.state.dependencies()).collect();
-        dependencies.retain(|id| record.view(id).is_some());
+        let mut dependencies: Vec<ResourceAddress> =
+            earlier.iter().flat_map(|left| left.state.dependency_list()).collect();
+        dependencies.retain(|address| record.view(address).is_some());
         changes.extend(earlier.into_iter().map(Change::Forget));
-        let came_along = |id: &String| {
+        let came_along = |address: &ResourceAddress| {
             let found = moves.iter().find(|other| {
-                other.enters(key) && other.from.stack == moved.from.stack && other.from.logical_id == *id
+                other.enters(key) && other.from.stack == moved.from.stack && other.from.address() == *address
             });
-            found.map(|moved| moved.to.logical_id.clone())
+            found.map(|moved| moved.to.address().clone())
         };
         let mut state = state.clone().arrived(&moved.from, &moved.to);
-        dependencies.extend(state.dependencies().iter().filter_map(came_along));
+        dependencies.extend(state.dependency_list().iter().filter_map(came_along));
         state.set_dependencies(&dependencies);
         if moved.crosses() {
-            for user in users_of(record, &moved.to.logical_id, &state) {
-                used.entry(user).or_default().push(moved.to.logical_id.clone());
+            for user in users_of(record, moved.to.address(), &state) {
+                used.entry(user).or_default().push(moved.to.address().clone());
             }
         }
-        changes.push(Change::Put { logical_id: moved.to.logical_id.clone(), state });
+        changes.push(Change::Put { address: moved.to.address().clone(), state });
     }
     for (user, arrived) in used {
         let Some(mut state) = record.resource(user) else { continue };
-        let dependencies: IndexSet<String> = state.dependencies().into_iter().chain(arrived).collect();
+        let dependencies: IndexSet<ResourceAddress> =
+            state.dependency_list().into_iter().chain(arrived).collect();
         state.set_dependencies(&Vec::from_iter(dependencies));
-        changes.push(Change::Put { logical_id: user.to_owned(), state });
+        changes.push(Change::Put { address: user.to_owned(), state });
     }
     changes
 }
@@ -189,17 +195,15 @@ pub fn arrivals(
 pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Change> {
     let mut changes = Vec::new();
     for moved in reversed.iter().filter(|moved| moved.enters(key)) {
-        let logical_id = moved.to.logical_id.clone();
-        let is_it =
-            |state: &ResourceState| state.physical_id() == moved.physical_id && state.arrival().is_some();
-        let Some(mut state) = record.resource(&logical_id).filter(is_it) else { continue };
+        let address = moved.to.address().clone();
+        let is_it = |state: &ResourceState| state.id() == moved.physical_id && state.arrival().is_some();
+        let Some(mut state) = record.resource(&address).filter(is_it) else { continue };
         state.set_arrival(None);
-        changes.push(Change::Put { logical_id, state });
+        changes.push(Change::Put { address, state });
     }
     for (left, to) in record.departures() {
-        let is_it = |moved: &Move| {
-            moved.leaves(key) && moved.to == to && moved.physical_id == left.state.physical_id()
-        };
+        let is_it =
+            |moved: &Move| moved.leaves(key) && moved.to == to && moved.physical_id == left.state.id();
         if reversed.iter().any(is_it) {
             changes.push(Change::Forget(left));
         }
@@ -209,20 +213,28 @@ pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Chang
 
 /// Returns the changes that remove the nested stacks which only the moves have put on record, after their [`returns`].
 pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
-    let is_new = |path: &str| record.view(path).is_some() && begun.nested().all(|earlier| earlier != path);
-    tree::empty_stacks(record, is_new).into_iter().map(|logical_id| Change::Remove { logical_id }).collect()
+    let is_new = |stack: &ResourceAddress| {
+        record.view(stack).is_some() && begun.nested().all(|earlier| earlier.address() != stack)
+    };
+    tree::empty_stacks(record, is_new).into_iter().map(|address| Change::Remove { address }).collect()
 }
 
 /// Returns the resources of a stack that name one which arrives there. They have got its name through an import or a read, so no
 /// dependency says yet that they have to be deleted first.
-pub(super) fn users_of<'r>(record: &'r Record, id: &str, arriving: &ResourceState) -> Vec<&'r str> {
-    let resource = RemovedResources::new(record, BTreeSet::new(), &[(id, String::new(), arriving)]);
+pub(super) fn users_of<'r>(
+    record: &'r Record,
+    address: &ResourceAddress,
+    arriving: &ResourceState,
+) -> Vec<&'r ResourceAddress> {
+    let resource = RemovedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
     let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
-    let further = |id: &String| record.view(id).map(ResourceState::dependencies).unwrap_or_default();
-    // What the arriving resource depends on cannot also be its user, or the dependencies would form a circle.
-    let built_on = reachable(arriving.dependencies(), further);
-    let is_user = |(id, state): &(&str, &ResourceState)| {
-        !built_on.contains(*id) && strings(state.properties()).any(is_name)
+    let further = |address: &ResourceAddress| {
+        record.view(address).map(ResourceState::dependency_list).unwrap_or_default()
     };
-    record.resources().filter(is_user).map(|(id, _)| id).collect()
+    // What the arriving resource depends on cannot also be its user, or the dependencies would form a circle.
+    let built_on = reachable(arriving.dependency_list(), further);
+    let is_user = |(address, state): &(&ResourceAddress, &ResourceState)| {
+        !built_on.contains(*address) && strings(state.properties()).any(is_name)
+    };
+    record.resource_states().filter(is_user).map(|(address, _)| address).collect()
 }

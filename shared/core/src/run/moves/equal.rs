@@ -7,8 +7,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{Move, Mover, MovingStack, describe};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, ResourceType};
 use crate::plan::snapshots::{self, Capture, Freshness, has_hashed_id};
 use crate::plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};
 use crate::provider::{self, Subject};
@@ -18,7 +19,6 @@ use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot
 use crate::run::steps::resolve::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
 use crate::services::has_existence_check;
-use crate::state::tree::{key_of, parts};
 use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;
 
@@ -29,7 +29,7 @@ type Listings = Vec<(RecordKey, OutputEntries)>;
 #[derive(Clone, Copy)]
 struct RemovedResource<'m> {
     source: &'m MovingStack,
-    id: &'m str,
+    id: &'m ResourceAddress,
     state: &'m ResourceState,
 }
 
@@ -44,18 +44,18 @@ struct AddedResource<'m> {
 #[derive(Clone, Debug)]
 pub struct Newcomer {
     key: RecordKey,
-    id: String,
+    id: ResourceAddress,
     /// The properties in stored form. Unknown parts are replaced by their reason.
     desired: Value,
     /// The resources on which it depends.
-    needs: Vec<String>,
+    needs: Vec<ResourceAddress>,
 }
 
 /// Resources that are equal to each other, so that nothing tells which one becomes which.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Ambiguity {
     #[serde(rename = "type")]
-    pub type_name: String,
+    pub type_name: ResourceType,
     pub from: Vec<ResourceLocation>,
     pub to: Vec<ResourceLocation>,
     #[serde(skip)]
@@ -125,14 +125,14 @@ impl Mover {
             })
     }
 
-    fn has_vacancy_for(&self, counts: impl Fn(&str) -> bool) -> bool {
+    fn has_vacancy_for(&self, counts: impl Fn(&ResourceType) -> bool) -> bool {
         let is_asked = self.is_auto
             || self
                 .stacks
                 .iter()
                 .any(|stack| stack.successor.is_some() || stack.record.has_unfinished_moves());
         let leaving = self.leaving_types();
-        let is_candidate = |type_name: &str| {
+        let is_candidate = |type_name: &ResourceType| {
             leaving.contains(type_name)
                 && counts(type_name)
                 && (is_asked || self.returns_by_itself(type_name))
@@ -144,7 +144,7 @@ impl Mover {
 
     /// Whether this is a rollback, and the type a setting that cannot exist twice. A deploy may have deleted one in a stack and
     /// created it in a later one, and on the way back the create would come first.
-    fn returns_by_itself(&self, type_name: &str) -> bool {
+    fn returns_by_itself(&self, type_name: &ResourceType) -> bool {
         let is_setting = facts(type_name).is_attachment
             || schema::is_expanded(type_name)
             || has_existence_check(type_name);
@@ -153,9 +153,9 @@ impl Mover {
             && self.stacks.iter().any(|stack| stack.earlier_resources.is_some())
     }
 
-    fn leaving_types(&self) -> BTreeSet<String> {
+    fn leaving_types(&self) -> BTreeSet<ResourceType> {
         let leavers = self.stacks.iter().flat_map(MovingStack::leavers);
-        leavers.map(|(_, state)| state.resource_type().to_owned()).collect()
+        leavers.map(|(_, state)| state.type_name().to_owned()).collect()
     }
 
     /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
@@ -167,22 +167,22 @@ impl Mover {
         let leaving = self.leaving_types();
         let known = ValueSources { resources: &RecordedSoFar(&own.record), imports };
         let needs = tree.dependencies()?;
-        let newcomer = |id: &String| {
+        let newcomer = |address: &ResourceAddress| {
             let type_name = own
-                .vacancy(id)
-                .filter(|type_name| leaving.contains(*type_name) && !stack.existing.contains_key(id))?;
+                .vacancy(address)
+                .filter(|type_name| leaving.contains(*type_name) && !stack.existing.contains_key(address))?;
             let schema = provider::schema_of(type_name).ok()?;
             // The plan reports what cannot be evaluated.
-            let properties = tree.properties(id, known).ok()?;
-            let tags = tree.tags(parts(id).0, known).ok()?;
+            let properties = tree.properties(address, known).ok()?;
+            let tags = tree.tags(&address.stack(), known).ok()?;
             let mut desired = plan::with_stack_tags(&schema, properties.into_preview(), &tags);
             schema::coerce(&schema, &mut desired);
-            let needs = needs.get(id).cloned().unwrap_or_default();
-            Some(Newcomer { key: own.key.clone(), id: id.clone(), desired, needs })
+            let needs = needs.get(address).cloned().unwrap_or_default();
+            Some(Newcomer { key: own.key.clone(), id: address.clone(), desired, needs })
         };
         let listings = tree
             .stacks()
-            .map(|(path, _)| Ok((key_of(&own.key, path), exports::listing(&tree.outputs(path, known)?))));
+            .map(|(path, _)| Ok((path.record_key(&own.key), exports::listing(&tree.outputs(path, known)?))));
         Ok((own.wanted.keys().filter_map(newcomer).collect(), listings.collect::<Result<_>>()?))
     }
 
@@ -213,8 +213,8 @@ impl Mover {
         let is_current = |removed: RemovedResource<'_>, added: AddedResource<'_>, _| {
             let RemovedResource { id, state, .. } = removed;
             let AddedResource { target, new } = added;
-            let keeps_id = parts(id).1 == parts(&new.id).1;
-            let is_of_api = snapshot(state.resource_type()).is_some_and(|facts| facts.parent.is_some());
+            let keeps_id = id.logical_id() == new.id.logical_id();
+            let is_of_api = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
             // If the resource state does not tell what it has captured, only a move of something else
             // explains its new logical id.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
@@ -229,7 +229,7 @@ impl Mover {
                 Some(Freshness::Current) => true,
                 // The deploy replaces such a snapshot if its source does change, which the stack that it leaves would not expect.
                 Some(Freshness::Doubtful(_)) => {
-                    has_hashed_id(&new.id, state.resource_type()) && target.record.view(id).is_some()
+                    has_hashed_id(&new.id, state.type_name()) && target.record.view(id).is_some()
                 }
                 Some(Freshness::Outdated(_)) | None => false,
             }
@@ -245,9 +245,9 @@ impl Mover {
         let RemovedResource { source, id, state } = removed;
         let AddedResource { target, new } = added;
         if likeness == Likeness::InRenamedStack {
-            return !has_hashed_id(id, state.resource_type());
+            return !has_hashed_id(id, state.type_name());
         }
-        if snapshot(state.resource_type()).is_some()
+        if snapshot(state.type_name()).is_some()
             || source.pinned.contains(id)
             || target.pinned.contains(&new.id)
         {
@@ -259,22 +259,21 @@ impl Mover {
         }
         if likeness == Likeness::SameName
             && source.key != target.key
-            && self.returns_by_itself(state.resource_type())
+            && self.returns_by_itself(state.type_name())
         {
             return true;
         }
         // A setting of a resource goes where that has gone, if it cannot exist twice or cannot stay.
         let is_bound = likeness == Likeness::SameName
-            || companion(state.resource_type()).is_some()
+            || companion(state.type_name()).is_some()
             || source.reason.leaves();
-        let has_moved = |need: &str| {
+        let has_moved = |need: &ResourceAddress| {
             let mut moves =
                 self.moves.iter().filter(|moved| moved.leaves(&source.key) && moved.enters(&target.key));
             // A rename within a stack has changed the dependencies on record too.
-            moves
-                .any(|moved| moved.from.logical_id == need || !moved.crosses() && moved.to.logical_id == need)
+            moves.any(|moved| moved.from.address() == need || !moved.crosses() && moved.to.address() == need)
         };
-        is_bound && !holds_data(state.resource_type()) && state.dependency_ids().any(has_moved)
+        is_bound && !holds_data(state.type_name()) && state.depends_on().any(has_moved)
     }
 
     fn pairs(
@@ -288,13 +287,13 @@ impl Mover {
                 let removed = RemovedResource { source, id, state: &state };
                 for new in newcomers.iter().filter(|new| new.key.region == source.key.region) {
                     let target = self.stacks.iter().find(|stack| {
-                        stack.key == new.key && stack.vacancy(&new.id) == Some(state.resource_type())
+                        stack.key == new.key && stack.vacancy(&new.id) == Some(state.type_name())
                     });
                     if let Some(target) = target
                         && let Some(likeness) = likeness(removed, new)
                         && counts(removed, AddedResource { target, new }, likeness)
                     {
-                        let distance = match (source.key == target.key, parts(id).0 == parts(&new.id).0) {
+                        let distance = match (source.key == target.key, id.stack() == new.id.stack()) {
                             (true, true) => Distance::WithinTemplate,
                             (true, false) => Distance::WithinStack,
                             (false, _) => Distance::BetweenStacks,
@@ -358,7 +357,7 @@ fn note(ambiguities: &mut Vec<Ambiguity>, Pair { found, source, .. }: &Pair<'_>)
 
 fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let RemovedResource { source, id, state } = removed;
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     let mut before = Cow::Borrowed(state.properties());
     plan::take_spelling(type_name, &mut before, || new.desired.clone());
     let before = before.as_ref();
@@ -396,8 +395,8 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
     let mut differing = changed(before, &new.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
-    let has_same_id = parts(id).1 == parts(&new.id).1;
-    let has_same_nested_id = id == new.id && !parts(id).0.is_empty();
+    let has_same_id = id.logical_id() == new.id.logical_id();
+    let has_same_nested_id = id == new.id && !id.stack().is_empty();
     let is_tags = |name: &String| {
         schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
     };

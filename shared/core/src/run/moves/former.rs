@@ -5,13 +5,14 @@
 use serde_json::Value;
 
 use super::{Mover, MovingStack};
+use crate::address::ResourceAddress;
 use crate::assembly::SelectedStack;
 use crate::error::{Code, Error};
 use crate::name::StackName;
 use crate::references::abridged;
 use crate::resource_types::{holds_data, snapshot};
 use crate::run::plan::StackReason;
-use crate::state::tree::{NESTED, parts};
+use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 
 /// How many resources a refusal names.
@@ -19,25 +20,25 @@ const NAMED: usize = 10;
 
 /// Returns the other stacks in the moves of a stack that are not finished.
 pub fn partners(record: &Record) -> Vec<StackName> {
-    let arrivals = record.arrivals().filter_map(|id| Some(record.view(id)?.arrival()?.from.stack));
+    let arrivals = record.arrived_resources().filter_map(|id| Some(record.view(id)?.arrival()?.from.stack));
     record.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
 }
 
 /// Whether a stack that the app does not have is needed to finish or undo a move with a stack of the run. Otherwise it may belong to
 /// another app by now.
 pub fn is_needed(name: &StackName, record: &Record, selected: &SelectedStack, own: &Record) -> bool {
-    let is_wanted_back = |id: &str| {
-        let (path, logical_id) = parts(id);
+    let is_wanted_back = |address: &ResourceAddress| {
+        let (path, logical_id) = address.parts();
         let body = if path.is_empty() {
             Some(&selected.template)
         } else {
-            selected.nested.get(path).map(|nested| &nested.template)
+            selected.nested.get(&path).map(|nested| &nested.template)
         };
         let template: Value = body.and_then(|body| serde_json::from_slice(body).ok()).unwrap_or_default();
-        template["Resources"].get(logical_id).is_some()
+        template["Resources"].get(logical_id.as_str()).is_some()
     };
     partners(record).contains(&selected.name)
-        || own.departures().iter().any(|(left, to)| to.stack == *name && is_wanted_back(&left.logical_id))
+        || own.departures().iter().any(|(left, to)| to.stack == *name && is_wanted_back(left.address()))
 }
 
 impl Mover {
@@ -53,13 +54,11 @@ impl Mover {
         let name = &stack.key.stack;
         let deploy = stack.record.deploy().unwrap_or_default();
         let departures = stack.record.departures();
-        let mut left: Vec<_> = stack.record.resources().collect();
-        left.retain(|(_, state)| {
-            state.resource_type() != NESTED && snapshot(state.resource_type()).is_none()
-        });
-        let keep_data = |left: &mut Vec<(&str, &ResourceState)>| {
+        let mut left: Vec<_> = stack.record.resource_states().collect();
+        left.retain(|(_, state)| state.type_name() != NESTED && snapshot(state.type_name()).is_none());
+        let keep_data = |left: &mut Vec<(&ResourceAddress, &ResourceState)>| {
             left.retain(|(id, state)| {
-                holds_data(state.resource_type()) && !allowed.contains(&stack.place(id).to_string())
+                holds_data(state.type_name()) && !allowed.contains(&stack.place(id).to_string())
             });
             let flags: Vec<_> =
                 left.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.place(id))).collect();

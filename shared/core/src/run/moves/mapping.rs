@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::moves::{Environment, MoveResources};
 use crate::name::{Account, Region, StackName};
@@ -31,7 +32,7 @@ impl Entry {
     }
 
     pub fn renames_stack(&self) -> bool {
-        self.from.logical_id.is_empty()
+        self.from.address().is_empty()
     }
 }
 
@@ -98,11 +99,10 @@ impl Mapping {
     /// Whether there is something left to do for a stack that the app no longer has. `record` has the
     /// resource states of its nested stacks too.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
-        let has_left = |id: &str| record.departures().iter().any(|(left, _)| left.logical_id == id);
+        let has_left =
+            |address: &ResourceAddress| record.departures().iter().any(|(left, _)| left.address() == address);
         let is_open = |Entry { from, .. }: &Entry| {
-            from.logical_id.is_empty()
-                || record.view(&from.logical_id).is_some()
-                || has_left(&from.logical_id)
+            from.address().is_empty() || record.view(from.address()).is_some() || has_left(from.address())
         };
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)
             || self.own.iter().any(|entry| entry.from.stack == *stack && is_open(entry))

@@ -15,6 +15,7 @@ mod tests;
 mod undone;
 mod unmade;
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::run::BTreeMap;
 use crate::run::plan::StackReason;
 use std::collections::BTreeSet;
@@ -28,7 +29,7 @@ pub use self::undone::taken_back;
 pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
-use crate::name::{RecordKey, Region, StackName};
+use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
 use crate::plan::restoration::ResourceIdentities;
 use crate::plan::snapshots::has_sources;
 use crate::plan::{Operation, Plan, identity, is_wanted_in};
@@ -36,7 +37,7 @@ use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::safeguard::Safeguard;
-use crate::state::tree::{self, NESTED, ancestors};
+use crate::state::tree::{self, NESTED};
 use crate::state::{PendingDelete, Record, ResourceLocation, ResourceState};
 use crate::template::Template;
 
@@ -47,11 +48,11 @@ pub struct Move {
     pub from: ResourceLocation,
     pub to: ResourceLocation,
     #[serde(rename = "type")]
-    pub type_name: String,
-    pub physical_id: String,
+    pub type_name: ResourceType,
+    pub physical_id: PhysicalId,
     /// The `AWS::StackId` of each nested stack around the new place, by its path.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
-    pub nested: IndexMap<String, String>,
+    pub nested: IndexMap<StackPath, String>,
     /// Whether the resource that is at the new place has to make room. It then waits for its delete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub displaces: bool,
@@ -92,8 +93,8 @@ impl Move {
         crate::plan::show::MoveView {
             from: (&self.from).into(),
             to: (&self.to).into(),
-            type_name: self.type_name.clone(),
-            physical_id: self.physical_id.clone(),
+            type_name: self.type_name.to_string(),
+            physical_id: self.physical_id.to_string(),
         }
     }
 
@@ -105,7 +106,7 @@ impl Move {
         if !self.crosses() || !self.enters(&plan.key) || has_sources(&self.type_name) {
             return Ok(());
         }
-        let Some(step) = plan.applies.iter().find(|step| step.id == self.to.logical_id) else {
+        let Some(step) = plan.applies.iter().find(|step| step.id == self.to.address()) else {
             return Ok(());
         };
         let outcome = match (step.operation, &step.before) {
@@ -122,7 +123,7 @@ impl Move {
 /// on another event bus. The old one has to be deleted in its own stack, before what it is built on there.
 /// For a resource with data, the update is worth a try.
 fn is_bound_to_its_place(state: &ResourceState, desired: &serde_json::Value) -> bool {
-    let type_name = state.resource_type();
+    let type_name = state.type_name();
     !holds_data(type_name)
         && crate::schema::lookup(type_name)
             .is_some_and(|schema| schema.may_replace(state.properties(), desired))
@@ -184,34 +185,34 @@ struct MovingStack {
     /// The new name of a stack that a mapping file renames as a whole.
     successor: Option<StackName>,
     /// The old and new ids of the resources that move only if a mapping file says so. Retired exports keep theirs in place.
-    pinned: BTreeSet<String>,
+    pinned: BTreeSet<ResourceAddress>,
     record: Record,
     /// The types of the resources that the templates have, by their ids.
-    wanted: IndexMap<String, String>,
+    wanted: IndexMap<ResourceAddress, ResourceType>,
     /// The `AWS::StackId` of each nested stack, by its path.
-    nested: IndexMap<String, String>,
+    nested: IndexMap<StackPath, String>,
     /// The resources whose move to another stack was interrupted before they arrived, by their old ids. The
     /// templates no longer have these ids.
-    strays: Vec<(String, ResourceState)>,
+    strays: Vec<(ResourceAddress, ResourceState)>,
     /// In a rollback, the resources to which the stack goes back.
     earlier_resources: Option<ResourceIdentities>,
 }
 
 impl MovingStack {
-    fn place(&self, logical_id: &str) -> ResourceLocation {
-        ResourceLocation { stack: self.key.stack.clone(), logical_id: logical_id.to_owned() }
+    fn place(&self, address: &ResourceAddress) -> ResourceLocation {
+        ResourceLocation::new(&self.key.stack, address)
     }
 
     /// Returns the resource states that the templates do not have any more.
-    fn leavers(&self) -> impl Iterator<Item = (&str, ResourceState)> {
-        let gone = self.record.ids().filter(|id| !self.wanted.contains_key(*id));
-        let strays = self.strays.iter().map(|(id, state)| (id.as_str(), state.clone()));
+    fn leavers(&self) -> impl Iterator<Item = (&ResourceAddress, ResourceState)> {
+        let gone = self.record.addresses().filter(|id| !self.wanted.contains_key(*id));
+        let strays = self.strays.iter().map(|(id, state)| (id, state.clone()));
         gone.filter_map(|id| Some((id, self.record.resource(id)?))).chain(strays)
     }
 
     /// Returns the type of a resource that the templates have, and the record does not.
-    fn vacancy(&self, id: &str) -> Option<&str> {
-        if self.record.view(id).is_some() { None } else { self.wanted.get(id).map(String::as_str) }
+    fn vacancy(&self, address: &ResourceAddress) -> Option<&ResourceType> {
+        if self.record.view(address).is_some() { None } else { self.wanted.get(address) }
     }
 }
 
@@ -248,13 +249,15 @@ impl Mover {
             });
             let nested = tree.stacks().map(|(path, stack)| (path.to_owned(), stack.pseudo.stack_id.clone()));
             let templates = tree.stacks().map(|(path, stack)| (path, &*stack.template));
-            let templates = templates
-                .chain(stack.deployed.templates.iter().map(|(path, template)| (path.as_str(), template)));
+            let templates = templates.chain(stack.deployed.templates.iter());
             let config = &stack.stack.inputs.config;
             // The assembly does not know the stage of a stack that has left the app.
             let stage = config.app.as_ref().map_or(&config.stage, |app| &app.stage);
-            let retired =
-                if Safeguard::PinRetiredResources.is_on() { stack.record.retired() } else { BTreeMap::new() };
+            let retired = if Safeguard::PinRetiredResources.is_on() {
+                stack.record.retired_exports()
+            } else {
+                BTreeMap::new()
+            };
             Ok(MovingStack {
                 key: stack.key().clone(),
                 reason: config.reason,
@@ -335,9 +338,9 @@ impl Mover {
                     || self.record_of(&to.stack, &stack.key.region).is_some_and(|moving| moving.owns(state))
             };
             let left = stack.record.departures().into_iter().filter(|(left, to)| {
-                !stack.wanted.contains_key(&left.logical_id) && !has_arrived(&left.state, to)
+                !stack.wanted.contains_key(left.address()) && !has_arrived(&left.state, to)
             });
-            left.map(|(left, _)| (left.logical_id, left.state)).collect()
+            left.map(|(left, _)| (left.address().clone(), left.state)).collect()
         };
         let strays: Vec<_> = self.stacks.iter().map(of).collect();
         self.stacks.iter_mut().zip(strays).for_each(|(stack, strays)| stack.strays = strays);
@@ -346,7 +349,7 @@ impl Mover {
     /// Returns an error for each resource with data that was to move and does not: a deploy would delete it, or leave it without an
     /// owner. `allowed` are the names of those whose data may go.
     pub fn refusals(&self, allowed: &[String]) -> Vec<Error> {
-        let is_guarded = |type_name: &str, from: &ResourceLocation| {
+        let is_guarded = |type_name: &ResourceType, from: &ResourceLocation| {
             holds_data(type_name) && !allowed.contains(&from.to_string())
         };
         let let_go = |from: &ResourceLocation| format!("or give it up with `--allow-data-loss {from}`");
@@ -361,7 +364,7 @@ impl Mover {
         }
         for stack in &self.stacks {
             let strays =
-                stack.strays.iter().filter(|(id, state)| is_guarded(state.resource_type(), &stack.place(id)));
+                stack.strays.iter().filter(|(id, state)| is_guarded(state.type_name(), &stack.place(id)));
             errors.extend(strays.filter_map(|(id, state)| {
                 let from = stack.place(id);
                 let to = state.destination()?;
@@ -386,10 +389,10 @@ impl Mover {
         }
         let refusal = |(left, to): (PendingDelete, ResourceLocation)| {
             let has_arrived = self.record_of(&to.stack, &stack.key.region)?.owns(&left.state);
-            let is_created = stack.vacancy(&left.logical_id).is_some();
-            let is_displaced = stack.is_displaced(&left.logical_id, &left.state);
+            let is_created = stack.vacancy(left.address()).is_some();
+            let is_displaced = stack.is_displaced(left.address(), &left.state);
             (has_arrived && is_created && !is_displaced)
-                .then(|| old_id_in_use(&stack.place(&left.logical_id), &to))
+                .then(|| old_id_in_use(&stack.place(left.address()), &to))
         };
         stack.record.departures().into_iter().filter_map(refusal).collect()
     }
@@ -407,7 +410,7 @@ impl Mover {
                 let former = state.former_stack()?;
                 let departures = self.record_of(&former, &stack.key.region)?.departures();
                 let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
-                Some(ResourceLocation { stack: former, logical_id: left.logical_id })
+                Some(ResourceLocation::new(&former, left.address()))
             };
             // An interrupted move can end in two ways. The resource goes back if the templates no longer have
             // its new id, and it goes on if it has left but not arrived.
@@ -415,8 +418,11 @@ impl Mover {
                 let from = state.arrival().map(|arrival| arrival.from).or_else(|| origin(&state))?;
                 Some((id.to_owned(), from, state))
             });
-            let on =
-                stack.record.departures().into_iter().map(|(left, to)| (left.logical_id, to, left.state));
+            let on = stack
+                .record
+                .departures()
+                .into_iter()
+                .map(|(left, to)| (left.address().clone(), to, left.state));
             for (id, to, state) in back.chain(on) {
                 let Some(target) = self.stack(&stack.key.region, &to) else { continue };
                 let is_due = state.destination().is_none()
@@ -425,10 +431,10 @@ impl Mover {
                     moves.iter().any(|moved: &Move| moved.to == to && moved.region == stack.key.region);
                 if is_due
                     && !is_taken
-                    && target.vacancy(&to.logical_id) == Some(state.resource_type())
+                    && target.vacancy(to.address()) == Some(state.type_name())
                     && is_confirmed(&state)
                 {
-                    moves.push(describe(stack, &id, target, &to.logical_id, &state));
+                    moves.push(describe(stack, &id, target, to.address(), &state));
                 }
             }
         }
@@ -443,14 +449,14 @@ impl Mover {
     fn obstacle(
         &self,
         source: &MovingStack,
-        id: &str,
+        address: &ResourceAddress,
         state: &ResourceState,
         target: &MovingStack,
     ) -> Option<String> {
-        if state.resource_type() == NESTED {
+        if state.type_name() == NESTED {
             return Some("it is a nested stack; move the resources in it".to_owned());
         }
-        if single_resource_stack::known_name(state.resource_type(), state.properties()).is_some() {
+        if single_resource_stack::known_name(state.type_name(), state.properties()).is_some() {
             return Some("its instances know the name of its stack".to_owned());
         }
         if !is_confirmed(state) {
@@ -461,11 +467,12 @@ impl Mover {
         if source.key == target.key {
             return None;
         }
-        let own = identity::identities(id, state);
-        let shares = |other: &str, state: &ResourceState| {
-            other != id && !identity::identities(other, state).is_disjoint(&own)
+        let own = identity::identities(address, state);
+        let shares = |other: &ResourceAddress, state: &ResourceState| {
+            other != address && !identity::identities(other, state).is_disjoint(&own)
         };
-        if let Some((other, _)) = source.record.resources().find(|(other, state)| shares(other, state)) {
+        if let Some((other, _)) = source.record.resource_states().find(|(other, state)| shares(other, state))
+        {
             return Some(format!("`{other}` refers to the same physical resource"));
         }
         let former = state.former_stack().filter(|former| *former != target.key.stack)?;
@@ -500,9 +507,9 @@ impl Mover {
 }
 
 /// Returns the ids of the resources that the template at a path excludes from moves.
-fn pinned(path: &str, template: &Template) -> Vec<String> {
+fn pinned(path: &StackPath, template: &Template) -> Vec<ResourceAddress> {
     let marked = template.resources.iter().filter(|(_, resource)| resource.metadata[DO_NOT_REFACTOR] == true);
-    marked.map(|(logical_id, _)| tree::id(path, logical_id)).collect()
+    marked.map(|(logical_id, _)| path.join(logical_id)).collect()
 }
 
 /// Whether the resource is known to exist as its state describes it.
@@ -510,15 +517,24 @@ fn is_confirmed(state: &ResourceState) -> bool {
     !state.is_unfinished() && !state.is_doubtful()
 }
 
-fn describe(source: &MovingStack, from: &str, target: &MovingStack, to: &str, state: &ResourceState) -> Move {
+fn describe(
+    source: &MovingStack,
+    from: &ResourceAddress,
+    target: &MovingStack,
+    to: &ResourceAddress,
+    state: &ResourceState,
+) -> Move {
     Move {
         region: source.key.region.clone(),
         from: source.place(from),
         to: target.place(to),
-        type_name: state.resource_type().to_owned(),
-        physical_id: state.physical_id().to_owned(),
-        nested: ancestors(to)
-            .filter_map(|path| Some((path.to_owned(), target.nested.get(path)?.clone())))
+        type_name: state.type_name().to_owned(),
+        physical_id: state.id().to_owned(),
+        nested: to
+            .ancestors()
+            .filter_map(|stack| {
+                Some((stack.nested_stack(), target.nested.get(&stack.nested_stack())?.clone()))
+            })
             .collect(),
         displaces: false,
     }

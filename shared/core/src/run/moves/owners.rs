@@ -22,19 +22,19 @@ impl Mover {
         let owners = self.owners(found);
         // If a stack could not be planned here, the final plan reports its error.
         let Some(plan) = plans.iter().find(|plan| found.enters(&plan.key)) else { return true };
-        let mut users = plan.applies.iter().filter(|step| step.needs.contains(&found.to.logical_id));
+        let mut users = plan.applies.iter().filter(|step| step.needs.contains(found.to.address()));
         owners.is_empty() || users.all(|step| keeps(&found.type_name, step, plan, &owners))
     }
 
     /// Returns the owners that a resource has on record. Its links may have moved already.
     fn owners(&self, found: &Move) -> BTreeSet<String> {
-        let id = &found.from.logical_id;
+        let id = found.from.address();
         let source = self.stack(&found.region, &found.from);
         let Some(state) = source.and_then(|source| source.record.view(id)) else { return BTreeSet::new() };
         let mut owners = BTreeSet::new();
         for record in self.stacks.iter().map(|stack| &stack.record) {
             for link in users_of(record, id, state).into_iter().filter_map(|user| record.view(user)) {
-                owners.extend(owner_through(&found.type_name, link.resource_type(), link.properties()));
+                owners.extend(owner_through(&found.type_name, link.type_name(), link.properties()));
             }
         }
         owners

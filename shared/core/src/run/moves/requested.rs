@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use super::mapping::{Entry, Mapping};
 use super::{Move, Mover, MovingStack, describe, refused};
+use crate::address::ResourceAddress;
 use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
 use crate::plan::snapshots::has_hashed_id;
 use crate::resource_types::snapshot;
-use crate::state::tree::{NESTED, is_inside, parts};
+use crate::state::tree::NESTED;
 use crate::state::{ResourceLocation, ResourceState};
 
 impl Mover {
@@ -41,8 +42,10 @@ impl Mover {
                     Vec::extend(&mut successors, is_rename.then(|| (source.key.clone(), to.stack)));
                     continue;
                 }
-                let is_listed = |id: &str| mapping.own.iter().any(|entry| entry.from == source.place(id));
-                for new in self.listed(source, &entry.from.logical_id, &to, is_listed)? {
+                let is_listed = |address: &ResourceAddress| {
+                    mapping.own.iter().any(|entry| entry.from == source.place(address))
+                };
+                for new in self.listed(source, entry.from.address(), &to, is_listed)? {
                     if moves.iter().any(|moved| moved.overlaps(&new) && *moved != new) {
                         return Err(refused(&new.from, &new.to, "another move has one of these places")
                             .hint("name each place once"));
@@ -63,8 +66,8 @@ impl Mover {
     pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> ResourceLocation {
         mapping.destination(entry, |place| {
             self.stack(region, place).is_some_and(|moving| {
-                moving.wanted.contains_key(&place.logical_id)
-                    || place.logical_id.is_empty() && !moving.wanted.is_empty()
+                moving.wanted.contains_key(place.address())
+                    || place.address().is_empty() && !moving.wanted.is_empty()
             })
         })
     }
@@ -74,30 +77,38 @@ impl Mover {
     fn listed(
         &self,
         source: &MovingStack,
-        id: &str,
+        address: &ResourceAddress,
         to: &ResourceLocation,
-        is_listed: impl Fn(&str) -> bool,
+        is_listed: impl Fn(&ResourceAddress) -> bool,
     ) -> Result<Vec<Move>> {
-        let Some((_, state)) = source.leavers().find(|(leaver, _)| *leaver == id) else {
+        let Some((_, state)) = source.leavers().find(|(leaver, _)| *leaver == address) else {
             return Ok(Vec::new());
         };
-        if needs_plan(id, &state, to) {
+        if needs_plan(address, &state, to) {
             return Ok(Vec::new());
         }
-        if state.resource_type() != NESTED {
-            return Ok(vec![self.checked(source, id, &state, to)?]);
+        if state.type_name() != NESTED {
+            return Ok(vec![self.checked(source, address, &state, to)?]);
         }
-        let Some(target) =
-            self.stack(&source.key.region, to).filter(|moving| moving.nested.contains_key(&to.logical_id))
+        let Some(target) = self
+            .stack(&source.key.region, to)
+            .filter(|moving| moving.nested.contains_key(to.address().as_str()))
         else {
-            return Err(refused(&source.place(id), to, "no template of the run has such a nested stack")
-                .hint("write the new logical id, or move the resources in it"));
+            return Err(refused(
+                &source.place(address),
+                to,
+                "no template of the run has such a nested stack",
+            )
+            .hint("write the new logical id, or move the resources in it"));
         };
         let inside =
-            source.leavers().filter(|(inner, state)| is_inside(inner, id) && state.resource_type() != NESTED);
+            source.leavers().filter(|(inner, state)| inner.is_inside(address) && state.type_name() != NESTED);
         let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, state)| {
-            let new = format!("{}{}", to.logical_id, inner.strip_prefix(id)?);
-            target.wanted.contains_key(&new).then(|| (inner, state, target.place(&new)))
+            let new = format!("{}{}", to.address(), inner.strip_prefix(address.as_str())?);
+            target
+                .wanted
+                .contains_key(new.as_str())
+                .then(|| (inner, state, target.place(ResourceAddress::borrowed(&new))))
         });
         pairs
             .filter(|(inner, state, new)| !needs_plan(inner, state, new))
@@ -108,23 +119,25 @@ impl Mover {
     fn checked(
         &self,
         source: &MovingStack,
-        id: &str,
+        address: &ResourceAddress,
         state: &ResourceState,
         to: &ResourceLocation,
     ) -> Result<Move> {
-        let from = source.place(id);
+        let from = source.place(address);
         let region = &source.key.region;
         let Some(target) = self.stack(region, to) else {
             return Err(not_in_run(&from, to, to, region));
         };
-        let why = match target.vacancy(&to.logical_id) {
-            Some(type_name) if type_name == state.resource_type() => self.obstacle(source, id, state, target),
-            Some(type_name) => Some(format!("it is a {}, and not a {type_name}", state.resource_type())),
-            None if target.wanted.contains_key(&to.logical_id) => {
+        let why = match target.vacancy(to.address()) {
+            Some(type_name) if type_name == state.type_name() => {
+                self.obstacle(source, address, state, target)
+            }
+            Some(type_name) => Some(format!("it is a {}, and not a {type_name}", state.type_name())),
+            None if target.wanted.contains_key(to.address()) => {
                 Some("another resource is deployed there".to_owned())
             }
             None => {
-                let near = nearest(&to.logical_id, target.wanted.keys().map(String::as_str));
+                let near = nearest(to.address(), target.wanted.keys());
                 let hint = near.map_or_else(
                     || "write the new logical id".to_owned(),
                     |near| format!("did you mean `{near}`?"),
@@ -134,15 +147,16 @@ impl Mover {
         };
         match why {
             Some(why) => Err(refused(&from, to, &why).hint("correct the move, or leave it out")),
-            None => Ok(describe(source, id, target, &to.logical_id, state)),
+            None => Ok(describe(source, address, target, to.address(), state)),
         }
     }
 }
 
 /// Whether a listed resource is a snapshot that may move only if the plan shows it to be up to date.
-fn needs_plan(id: &str, state: &ResourceState, to: &ResourceLocation) -> bool {
-    let type_name = state.resource_type();
-    has_hashed_id(id, type_name) || snapshot(type_name).is_some() && parts(id).1 != parts(&to.logical_id).1
+fn needs_plan(address: &ResourceAddress, state: &ResourceState, to: &ResourceLocation) -> bool {
+    let type_name = state.type_name();
+    has_hashed_id(address, type_name)
+        || snapshot(type_name).is_some() && address.logical_id() != to.address().logical_id()
 }
 
 pub(super) fn not_in_run(

@@ -1,6 +1,7 @@
 //! A [rollback](crate::plan::restoration) moves each resource back to the place that it had in the earlier deploy.
 
 use super::{Move, Mover, MovingStack, describe};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::plan::restoration::identity_of;
 use crate::resource_types::holds_data;
@@ -8,17 +9,17 @@ use crate::state::{ResourceLocation, ResourceState};
 
 impl MovingStack {
     /// Whether the stack goes back to a deploy in which a logical id did not have this resource.
-    pub(super) fn is_displaced(&self, id: &str, state: &ResourceState) -> bool {
+    pub(super) fn is_displaced(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.earlier_resources
             .as_ref()
-            .is_some_and(|earlier_resources| earlier_resources.get(id) != Some(&identity_of(state)))
+            .is_some_and(|earlier_resources| earlier_resources.get(address) != Some(&identity_of(state)))
     }
 }
 
 /// A resource that is not where the earlier deploy had it.
 struct Misplaced<'m> {
     stack: &'m MovingStack,
-    id: &'m str,
+    id: &'m ResourceAddress,
     state: &'m ResourceState,
     identity: String,
     is_pending: bool,
@@ -38,7 +39,7 @@ impl Mover {
                 let is_it = |found: &Misplaced<'_>| {
                     found.identity == *identity
                         && found.stack.key.region == target.key.region
-                        && target.wanted.get(id).is_some_and(|wanted| wanted == found.state.resource_type())
+                        && target.wanted.get(id).is_some_and(|wanted| wanted == found.state.type_name())
                 };
                 let Some(found) = misplaced.iter().position(is_it).map(|at| misplaced.remove(at)) else {
                     continue;
@@ -53,7 +54,7 @@ impl Mover {
                         let back = describe(found.stack, found.id, target, id, found.state);
                         moves.push(Move { displaces: current.is_some(), ..back });
                     }
-                    Some(why) if holds_data(found.state.resource_type()) => {
+                    Some(why) if holds_data(found.state.type_name()) => {
                         errors.push(cannot_move_back(&found.stack.place(found.id), &target.place(id), &why));
                     }
                     // A resource without data can be created anew at its old place.
@@ -69,8 +70,8 @@ impl Mover {
     fn misplaced(&self) -> Vec<Misplaced<'_>> {
         let mut found = Vec::new();
         for stack in &self.stacks {
-            let live = stack.record.resources().filter(|(id, state)| stack.is_displaced(id, state));
-            let pending = stack.record.pending_states().filter(|(_, state)| state.destination().is_none());
+            let live = stack.record.resource_states().filter(|(id, state)| stack.is_displaced(id, state));
+            let pending = stack.record.pending_resources().filter(|(_, state)| state.destination().is_none());
             let pending = stack.earlier_resources.is_some().then_some(pending).into_iter().flatten();
             for (is_pending, (id, state)) in
                 live.map(|entry| (false, entry)).chain(pending.map(|entry| (true, entry)))

@@ -30,14 +30,14 @@ fn stack_of(name: &str, deployed: &Value, template: &Value) -> UnplannedStack {
         "terminationProtection": false, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0}});
     let template = template.to_string().into_bytes();
     let inputs =
-        StackInputs::new(StackConfig::deserialize(config).unwrap(), [(String::new(), template)].into())
+        StackInputs::new(StackConfig::deserialize(config).unwrap(), [(StackPath::ROOT, template)].into())
             .unwrap();
     let mut record = Record::new(&inputs.key);
     for (id, resource) in deployed.as_object().unwrap() {
         let mut state = ResourceState::new(resource["Type"].as_str().unwrap(), &id.to_lowercase());
         state.set_properties(resource["Properties"].clone());
         state.set_provisioned_by(ProvisionedBy::CloudControl);
-        record.put_resource(id, state);
+        record.put_resource(&id.as_str().into(), state);
     }
     let parameters = inputs.bind(&record).unwrap();
     let id = placeholder_stack_id(&account(), &inputs.key);
@@ -115,7 +115,7 @@ fn p33_equal_resources_move_with_those_that_refer_to_them() {
     let harmful = |step: &&crate::plan::Step| {
         matches!(step.operation, Operation::Create | Operation::Delete | Operation::Replace)
     };
-    let steps: Vec<String> = stacks
+    let steps: Vec<ResourceAddress> = stacks
         .iter()
         .flat_map(|stack| plan(stack).steps().filter(harmful).map(|step| step.id.clone()).collect::<Vec<_>>())
         .collect();
@@ -260,7 +260,7 @@ fn p33_what_is_marked_do_not_refactor_moves_only_if_it_is_listed() {
     assert_eq!(outcome(&mut stacks, json!("auto")), "");
     assert_eq!(outcome(&mut stacks, json!({"resources": {"Api.Old": "Api.New"}})), "Api.Old Api.New");
     let mut stacks = [stack("Api", &json!({"Old": queue(1)}), &json!({"New": queue(1)}))];
-    stacks[0].stack.inputs.config.do_not_refactor = vec!["New".to_owned()];
+    stacks[0].stack.inputs.config.do_not_refactor = vec!["New".into()];
     assert_eq!(outcome(&mut stacks, json!("auto")), "");
 }
 
@@ -282,7 +282,7 @@ fn p33_a_snapshot_moves_only_while_it_shows_its_source() {
             let mut state = stack.record.resource("V1").unwrap();
             let earlier = self::stack("Api", &json!({"Fn": function(code, "a")}), &json!({})).record;
             Capture::of(&state, &[]).unwrap().note(&mut state, &earlier, &|_| true);
-            stack.record.put_resource("V1", state);
+            stack.record.put_resource(&"V1".into(), state);
         }
         outcome(&mut [stack], moves)
     };

@@ -6,9 +6,9 @@
 use indexmap::IndexMap;
 
 use super::Move;
+use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::plan::Retained;
-use crate::state::tree::parts;
 use crate::state::{PendingDelete, Record, ResourceLocation};
 
 /// Returns the moves that give resources back to their old stacks. `stacks` are all that are destroyed.
@@ -18,15 +18,15 @@ pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> 
         for (left, to) in record.departures() {
             let new = RecordKey::new(to.stack.clone(), old.region.clone());
             let Some((_, there)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
-            let home = ResourceLocation { stack: old.stack.clone(), logical_id: left.logical_id.clone() };
+            let home = ResourceLocation { stack: old.stack.clone(), logical_id: left.address().to_string() };
             let Some(from) = place_of(&left, &home, &to, there) else { continue };
             // A resource to retain stays in AWS wherever it is now.
-            let is_retained = retained.all || retained.listed.iter().any(|id| names(id.as_str(), &to));
-            let physical_id = left.state.physical_id();
+            let is_retained = retained.all || retained.listed.iter().any(|id| names(id, &to));
+            let physical_id = left.state.id();
             // A bucket and its policy have the same physical id.
             let is_known = moves.iter().any(|moved| {
                 moved.region == old.region
-                    && moved.type_name == left.state.resource_type()
+                    && moved.type_name == left.state.type_name()
                     && moved.physical_id == physical_id
             });
             if is_retained || is_known || record.view(&home.logical_id).is_some() {
@@ -36,7 +36,7 @@ pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> 
                 region: old.region.clone(),
                 from,
                 to: home,
-                type_name: left.state.resource_type().to_owned(),
+                type_name: left.state.type_name().to_owned(),
                 physical_id: physical_id.to_owned(),
                 nested: IndexMap::new(),
                 displaces: false,
@@ -46,8 +46,8 @@ pub fn taken_back(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> 
     moves
 }
 
-fn names(logical_id: &str, place: &ResourceLocation) -> bool {
-    logical_id == place.logical_id || logical_id == parts(&place.logical_id).1
+fn names(name: &str, place: &ResourceLocation) -> bool {
+    place.address() == name || place.address().logical_id() == name
 }
 
 /// Returns where a resource is that has left its stack, unless the new stack has been deployed with it.
@@ -61,7 +61,7 @@ fn place_of(
         // It has never arrived, so nobody else would delete it.
         return Some(home.clone());
     }
-    let state = there.view(&to.logical_id).filter(|state| state.has_same_id(&left.state))?;
+    let state = there.view(to.address()).filter(|state| state.has_same_id(&left.state))?;
     state.arrival().is_some_and(|arrival| !arrival.published).then(|| to.clone())
 }
 
@@ -77,7 +77,7 @@ mod tests {
         let mut record = Record::new(&old);
         for (logical_id, type_name) in [("Files", "AWS::S3::Bucket"), ("Policy", "AWS::S3::BucketPolicy")] {
             let to = ResourceLocation { stack: new.stack.clone(), logical_id: logical_id.to_owned() };
-            Change::Later(pending(logical_id, &ResourceState::new(type_name, "files").departed(&to)))
+            Change::Later(pending(&logical_id.into(), &ResourceState::new(type_name, "files").departed(&to)))
                 .apply(&mut record);
         }
         let moves =

@@ -53,7 +53,7 @@ impl UnmadeEntries {
     /// Refuses a plan that replaces a resource of a doubtful entry. That entry was probably meant to prevent it.
     pub fn check(&self, plan: &Plan) -> Vec<Error> {
         let is_replaced = |place: &ResourceLocation| {
-            let mut steps = plan.applies.iter().filter(|step| step.id == place.logical_id);
+            let mut steps = plan.applies.iter().filter(|step| step.id == place.address());
             place.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
         };
         let here =
@@ -139,7 +139,7 @@ impl Mover {
 
     /// Whether a resource is on record at a place, or any resource in a stack.
     fn is_deployed(&self, region: &Region, place: &ResourceLocation) -> bool {
-        self.record_of(&place.stack, region).is_some_and(|record| match place.logical_id.as_str() {
+        self.record_of(&place.stack, region).is_some_and(|record| match place.address().as_str() {
             "" => !record.is_empty(),
             id => record.view(id).is_some(),
         })
@@ -148,7 +148,7 @@ impl Mover {
     /// Whether the templates have a place. It is not known for a stack outside of the run.
     fn is_wanted(&self, region: &Region, place: &ResourceLocation) -> Option<bool> {
         let stack = self.stack(region, place)?;
-        Some(match place.logical_id.as_str() {
+        Some(match place.address().as_str() {
             "" => !stack.reason.leaves(),
             id => stack.wanted.contains_key(id),
         })
@@ -156,9 +156,8 @@ impl Mover {
 
     /// Whether the run creates what an entry would have moved there.
     fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
-        let is_snapshot = |stack: &MovingStack| {
-            stack.wanted.get(&to.logical_id).is_some_and(|name| snapshot(name).is_some())
-        };
+        let is_snapshot =
+            |stack: &MovingStack| stack.wanted.get(to.address()).is_some_and(|name| snapshot(name).is_some());
         self.is_deployed(region, from)
             && self.is_wanted(region, from) != Some(true)
             && !self.is_deployed(region, to)
@@ -190,8 +189,8 @@ impl Mover {
         match (is_there, stays) {
             // Of the resources that leave, only snapshots and the resource states of nested stacks are left.
             (true, Some(false)) => {
-                let state = self.stack(region, from).and_then(|stack| stack.record.view(&from.logical_id));
-                Ok(state.and_then(|state| snapshot(state.resource_type())).map(|_| Reason::OutdatedSnapshot))
+                let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
+                Ok(state.and_then(|state| snapshot(state.type_name())).map(|_| Reason::OutdatedSnapshot))
             }
             (true, None) if !has_arrived => Err(not_in_run(from, to, from, region)),
             (true, Some(true)) if has_arrived && mapping.own.iter().any(|other| other.from == *to) => {
@@ -216,7 +215,7 @@ impl Mover {
 
     /// Returns a resource that the deploy would delete, and for which the old place of an entry may be a misspelling.
     fn probably_meant(&self, region: &Region, Entry { from, to }: &Entry) -> Option<ResourceLocation> {
-        let wanted_type = self.stack(region, to).and_then(|stack| stack.vacancy(&to.logical_id));
+        let wanted_type = self.stack(region, to).and_then(|stack| stack.vacancy(to.address()));
         let is_known = self.record_of(&from.stack, region).is_some();
         let stacks = self
             .stacks
@@ -224,13 +223,13 @@ impl Mover {
             .filter(|stack| stack.key.region == *region && (!is_known || stack.key.stack == from.stack));
         let leavers: Vec<(ResourceLocation, bool)> = stacks
             .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.place(id), state)))
-            .filter(|(_, state)| snapshot(state.resource_type()).is_none() && !from.logical_id.is_empty())
-            .map(|(place, state)| (place, wanted_type == Some(state.resource_type())))
+            .filter(|(_, state)| snapshot(state.type_name()).is_none() && !from.address().is_empty())
+            .map(|(place, state)| (place, wanted_type == Some(state.type_name())))
             .collect();
-        let near = nearest(&from.logical_id, leavers.iter().map(|(place, _)| place.logical_id.as_str()));
+        let near = nearest(from.address(), leavers.iter().map(|(place, _)| place.address()));
         // People also write the name of the construct, to which CDK adds a hash.
         let is_near = |place: &ResourceLocation| {
-            near == Some(&place.logical_id) || place.logical_id.starts_with(&from.logical_id)
+            near == Some(place.address()) || place.address().starts_with(from.address().as_str())
         };
         let found = leavers.iter().find(|(place, _)| is_near(place));
         found.or_else(|| leavers.iter().find(|(_, has_type)| *has_type)).map(|(place, _)| place.clone())

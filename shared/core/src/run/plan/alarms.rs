@@ -61,16 +61,16 @@ impl StackPlan {
     /// Returns a warning for each change that an alarm could not undo entirely.
     fn lasting_changes(&self) -> Vec<String> {
         let warning = |step: &Step| {
-            let id = &step.logical_id;
+            let address = &step.address;
             if deletes_early(step) {
                 return Some(format!(
-                    "a replacement of `{id}` deletes it first, so after an alarm it can only be created anew"
+                    "a replacement of `{address}` deletes it first, so after an alarm it can only be created anew"
                 ));
             }
             let kept = irremovable(step);
             (!kept.is_empty()).then(|| {
                 format!(
-                    "after an alarm, `{id}` keeps its new {}, which no update can remove",
+                    "after an alarm, `{address}` keeps its new {}, which no update can remove",
                     kept.join(", ")
                 )
             })

@@ -7,6 +7,7 @@ use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Guards, StackPlan};
+use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
@@ -23,9 +24,9 @@ pub struct Bound {
     /// Whether resources without data may be removed freely.
     only_data: bool,
     /// The ids of the steps that may remove a resource.
-    steps: Vec<String>,
+    steps: Vec<ResourceAddress>,
     /// The ids of the steps that may lose data.
-    losses: Vec<String>,
+    losses: Vec<ResourceAddress>,
     /// What else was approved, unless the stack may create and update freely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     changes: Option<ApprovedChanges>,
@@ -34,7 +35,7 @@ pub struct Bound {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct ApprovedChanges {
     /// The operations before the clean-up, by the ids of the resources.
-    operations: BTreeMap<String, Operation>,
+    operations: BTreeMap<ResourceAddress, Operation>,
     /// The values with which they were planned.
     lookups: LookupResults,
 }
@@ -66,7 +67,7 @@ impl Bound {
         for step in &mut plan.applies {
             step.refuses_replacement |= self.loses_more(step) && is_left_to_aws(step);
         }
-        let excess = |step: &Step| Some(exceeded(plan, &step.logical_id, self.excess(step)?));
+        let excess = |step: &Step| Some(exceeded(plan, &step.address, self.excess(step)?));
         Error::all(plan.steps().filter_map(excess).collect())?;
         // The same operations can write other values than those that were approved.
         let has_other_values =
@@ -136,20 +137,20 @@ impl ReviewedPermissions {
             return Ok(());
         }
         let new = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
-        let ids: IndexSet<String> = new.map(|(id, _)| id).collect();
+        let ids: IndexSet<ResourceAddress> = new.map(|(id, _)| id).collect();
         Error::all(ids.iter().map(|id| exceeded(plan, id, "widens permissions")).collect())
     }
 }
 
 /// Returns the id of the resource and a digest for each permission that a plan widens.
-fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (String, Digest)> {
+fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
     let entries = rights::widened(plan, &rights::denying(record).collect(), &BTreeMap::new());
     entries
         .into_iter()
-        .map(|right| (right.id.clone(), Digest::of(serde_json::json!(right).to_string().as_bytes())))
+        .map(|right| (right.id.as_str().into(), Digest::of(serde_json::json!(right).to_string().as_bytes())))
 }
 
-fn exceeded(plan: &Plan, logical_id: &str, how: &str) -> Error {
-    outdated(&format!("with the values that are known by now, `{logical_id}` {how}"))
-        .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(logical_id))
+fn exceeded(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {
+    outdated(&format!("with the values that are known by now, `{address}` {how}"))
+        .place(&TemplateLocation::stack(plan.key.stack.as_str()).at(address))
 }

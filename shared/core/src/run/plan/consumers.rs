@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Deployment, ExternalState, RunPlan};
 use crate::error::{Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::protocol::handshake::StackIntent;
 use crate::references::dependents::{self, How};
 use crate::references::export_state::{self, lock_of};
@@ -12,11 +12,10 @@ use crate::references::exports::{Why, Withdrawal};
 use crate::references::proxy;
 use crate::references::scan::{self, Consumer, Intent};
 use crate::run::steps::prepare::{PreparedStack, held};
-use crate::state::tree::key_of;
 
 impl Deployment {
     /// Returns the exports that all of their importers lose.
-    fn lost_exports(&self) -> Vec<String> {
+    fn lost_exports(&self) -> Vec<ExportName> {
         let lost = self.planned.difference().lost().into_iter();
         lost.filter(Withdrawal::affects_all_importers).map(|export| export.name).collect()
     }
@@ -43,13 +42,13 @@ impl RunPlan<'_> {
         let key = deployment.stack.key();
         let mut errors = Vec::new();
         for (path, part) in &deployment.planned.parts {
-            errors.extend(self.check_names(&key_of(key, path), &part.difference.claims, external).err());
+            errors.extend(self.check_names(&path.record_key(key), &part.difference.claims, external).err());
         }
         errors.extend(check_importers(key, external, |_| false).err());
         match self.held_exports(deployment, external) {
             Ok(held) => {
                 // An export that another stack has already is not held. Otherwise each clean-up could wait for the other.
-                let is_taken_over = |name: &String| {
+                let is_taken_over = |name: &ExportName| {
                     self.deployments().any(|Deployment { stack, planned }| {
                         stack.key() != key && stack.key().region == key.region && planned.keeps_export(name)
                     })
@@ -62,7 +61,7 @@ impl RunPlan<'_> {
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
-    fn check_names(&self, own: &RecordKey, names: &[String], external: &ExternalState<'_>) -> Result<()> {
+    fn check_names(&self, own: &RecordKey, names: &[ExportName], external: &ExternalState<'_>) -> Result<()> {
         if names.is_empty() {
             return Ok(());
         }
@@ -76,7 +75,7 @@ impl RunPlan<'_> {
 
     /// Refuses a plan that takes a name or a resource away from other stacks. Those of the run get their turn first, unless they keep a
     /// retired export. Returns the exports that have to stay for them until the clean-up.
-    fn held_exports(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Result<Vec<String>> {
+    fn held_exports(&self, deployment: &Deployment, external: &ExternalState<'_>) -> Result<Vec<ExportName>> {
         if !deployment.takes_from_others() {
             return Ok(Vec::new());
         }

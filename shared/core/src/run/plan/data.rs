@@ -27,7 +27,7 @@ impl Loss<'_> {
     }
 
     fn name(&self) -> String {
-        self.names().qualified(&self.step.logical_id)
+        self.names().qualified(&self.step.address)
     }
 
     fn message(&self) -> String {
@@ -37,7 +37,7 @@ impl Loss<'_> {
         let is_destroy = self.stack.deployment().is_none();
 
         if let Some(old) = retyped_store(step) {
-            let old_type = old.resource_type();
+            let old_type = old.type_name();
             return format!(
                 "`{name}` changes its type from {old_type} to {type_name}, so it would be replaced by an empty one"
             );
@@ -107,11 +107,10 @@ impl RunPlan<'_> {
         let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, guards_all));
         let all: Vec<Loss<'_>> = guarded().collect();
         let is_allowed = |loss: &Loss<'_>| {
-            let id = &loss.step.logical_id;
+            let id = &loss.step.address;
             // A logical id that several stacks have, as those of two stages do, allows nothing by itself.
-            let is_unique = || {
-                all.iter().all(|other| other.step.logical_id != *id || other.stack.key() == loss.stack.key())
-            };
+            let is_unique =
+                || all.iter().all(|other| other.step.address != *id || other.stack.key() == loss.stack.key());
             let allows = |name: &String| loss.names().is_called(id, name) && (name != id || is_unique());
             self.guards.data.allowed.iter().any(allows)
         };
@@ -146,15 +145,15 @@ impl RunPlan<'_> {
     fn how_to_keep(&self, loss: &Loss<'_>) -> Option<String> {
         let key = loss.stack.deployment()?.stack.key();
         let step = loss.step;
-        let id = &step.logical_id;
+        let id = &step.address;
 
         if let Some(old) = retyped_store(step) {
-            if kind_of(old.resource_type()) != kind_of(&step.type_name) {
+            if kind_of(old.type_name()) != kind_of(&step.type_name) {
                 return Some("take the change of the type back, or ".to_owned());
             }
             return Some(format!(
                 "to keep it, deploy the app with `--adopt {stack}:{id}={}`; otherwise ",
-                old.physical_id(),
+                old.id(),
                 stack = key.stack
             ));
         }
@@ -191,6 +190,6 @@ impl RunPlan<'_> {
             .hint(format!("{keep}allow the loss with `{flags}`"))
             .detail("stack", key.stack.as_str())
             .detail("region", key.region.as_str())
-            .detail("logicalId", step.logical_id.as_str())
+            .detail("logicalId", &step.address)
     }
 }

@@ -8,9 +8,10 @@ use serde_json::Value;
 
 use super::snapshots::deletes_for_certain;
 use super::{RunPlan, StackPlan};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::json;
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::plan::{Step, regional_exports};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::removed::RemovedResources;
@@ -21,7 +22,7 @@ use crate::state::Record;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Users {
     pub key: RecordKey,
-    ids: BTreeSet<String>,
+    ids: BTreeSet<ResourceAddress>,
 }
 
 fn names_any(properties: &Value, removed: &RemovedResources) -> bool {
@@ -39,15 +40,18 @@ impl Users {
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
     pub fn check(&self, record: &Record, producer: &RecordKey, removed: &RemovedResources) -> Result<()> {
-        let is_outdated =
-            |id: &&String| record.view(id).is_some_and(|state| names_any(state.properties(), removed));
+        let is_outdated = |address: &&ResourceAddress| {
+            record.view(address).is_some_and(|state| names_any(state.properties(), removed))
+        };
         // These have left the template that the stack has published, and only wait for its own clean-up.
-        let left_over = record.deploy().unwrap_or_default().left_over;
-        let Some(id) = self.ids.iter().filter(|id| !left_over.contains(id)).find(is_outdated) else {
+        let deploy = record.deploy().unwrap_or_default();
+        let Some(address) =
+            self.ids.iter().filter(|address| !deploy.has_left_over(address)).find(is_outdated)
+        else {
             return Ok(());
         };
         let message = format!(
-            "{producer} keeps its old resources, because `{id}` of {} still names one of them",
+            "{producer} keeps its old resources, because `{address}` of {} still names one of them",
             self.key
         );
         Err(Error::new(Code::StackHasActiveImportsError, message).hint("deploy both stacks again"))
@@ -56,10 +60,10 @@ impl Users {
 
 impl StackPlan {
     /// Returns a retired export, with a resource that stays for it and names one of those that go.
-    fn retired_user_of(&self, removed: &RemovedResources) -> Option<(&String, &String)> {
-        let is_user = |id: &&String| {
-            self.plan().steps().all(|step| step.id != **id)
-                && self.record().view(id).is_some_and(|state| names_any(state.properties(), removed))
+    fn retired_user_of(&self, removed: &RemovedResources) -> Option<(&ExportName, &ResourceAddress)> {
+        let is_user = |address: &&ResourceAddress| {
+            self.plan().steps().all(|step| step.id != **address)
+                && self.record().view(address).is_some_and(|state| names_any(state.properties(), removed))
         };
         self.plan().retired.iter().find_map(|(export, ids)| Some((export, ids.iter().find(is_user)?)))
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Destruction, FormerProducers, Guards, Paths, RunPlan, StackPlan, Work};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
 use crate::plan::{self, Retained};
@@ -20,7 +21,7 @@ pub struct FoundStack {
     pub records: FoundRecords,
     pub paths: Paths,
     /// The resources for which another run has calls without an outcome.
-    pub open_calls: Vec<String>,
+    pub open_calls: Vec<ResourceAddress>,
 }
 
 impl<'c> RunPlan<'c> {
@@ -53,8 +54,8 @@ impl FoundStack {
         plan.warnings.extend(open_calls.iter().map(|id| {
             format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")
         }));
-        let mut by_path: BTreeMap<String, Record> = nested.clone();
-        by_path.insert(String::new(), extract(&record, "", record.clone()));
+        let mut by_path: BTreeMap<StackPath, Record> = nested.clone();
+        by_path.insert(StackPath::ROOT, extract(&record, &StackPath::ROOT, record.clone()));
         let intent = destroy_intent(&key, &by_path, retained);
         let destruction = Destruction { account: account.clone(), record, nested, plan, intent };
         Ok(StackPlan { paths, basis: None, work: Work::Destroy(Box::new(destruction)) })

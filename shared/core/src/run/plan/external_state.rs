@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Action, Deployment, DoomedResource, Paths, RunPlan, StackPlan, Work};
 use crate::error::{Error, Result};
-use crate::name::{RecordKey, Region};
+use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind, Extract};
 use crate::references::export_state::lock_of;
 use crate::references::imports::Reads;
@@ -37,7 +37,7 @@ pub struct RequiredReads {
     /// Whether the locks of other tools are needed. They have to be read before the records.
     pub locks: bool,
     /// For each stack, the exports whose importers in CloudFormation are needed.
-    pub proxied: BTreeMap<RecordKey, Vec<String>>,
+    pub proxied: BTreeMap<RecordKey, Vec<ExportName>>,
     /// The stacks outside of the run with which a move is not finished.
     pub partners: BTreeSet<RecordKey>,
     /// The stacks outside of the run whose resources a shown value may name.

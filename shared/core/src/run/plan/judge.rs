@@ -358,7 +358,7 @@ fn check_forgetting(plan: &Plan) -> Result<()> {
     let Some(step) = plan.steps().find(is_removed) else { return Ok(()) };
     let message = format!(
         "{} cannot only forget resources, because its last successful deploy would also delete or replace `{}`",
-        plan.key, step.logical_id
+        plan.key, step.address
     );
     Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this again"))
 }

@@ -44,6 +44,7 @@ use super::documents::config::RunConfig;
 use super::documents::saved_plan::Basis;
 use super::moves::Moves;
 use super::steps::resolve::{Planned, UnplannedStack};
+use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
 use crate::plan::Plan;
 use crate::protocol::handshake::StackIntent;
@@ -51,7 +52,6 @@ use crate::references::edges::{Edge, EdgeKind, Edges};
 use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::imports::Reads;
 use crate::state::Record;
-use crate::state::tree::key_of;
 
 /// What a run is for. The review function gets these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
@@ -130,7 +130,7 @@ pub struct Destruction {
     account: Account,
     /// The record of the stack, with the resource states of nested stacks.
     record: Record,
-    nested: BTreeMap<String, Record>,
+    nested: BTreeMap<StackPath, Record>,
     plan: Plan,
     intent: StackIntent,
 }
@@ -213,12 +213,12 @@ impl StackPlan {
     }
 
     /// Returns the records of the stack and of its nested stacks, by their paths.
-    fn records(&self) -> Vec<(&str, &Record)> {
+    fn records(&self) -> Vec<(&StackPath, &Record)> {
         match &self.work {
             Work::Deploy(deployment) => deployment.stack.records().collect(),
             Work::Destroy(destruction) => {
-                let nested = destruction.nested.iter().map(|(path, record)| (path.as_str(), record));
-                std::iter::once(("", &destruction.record)).chain(nested).collect()
+                let nested = destruction.nested.iter();
+                std::iter::once((StackPath::root(), &destruction.record)).chain(nested).collect()
             }
         }
     }
@@ -227,7 +227,7 @@ impl StackPlan {
     fn edges(&self) -> BTreeSet<Edge> {
         let mut edges = BTreeSet::new();
         for (path, record) in self.records() {
-            edges.extend(Edge::of(&key_of(self.key(), path), &Reads::of(record).unwrap_or_default()));
+            edges.extend(Edge::of(&path.record_key(self.key()), &Reads::of(record).unwrap_or_default()));
         }
         for part in self.deployment().into_iter().flat_map(|deployment| deployment.planned.parts.values()) {
             edges.extend(Edge::of(self.key(), &part.reads));

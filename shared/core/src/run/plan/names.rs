@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
-use crate::name::RecordKey;
+use crate::name::{RecordKey, ResourceType};
 use crate::plan::is_wanted_in;
 use crate::provider::{self, Subject};
 use crate::resource_types::facts;
@@ -11,7 +12,7 @@ use crate::run::steps::resolve::UnplannedStack;
 use crate::state::ResourceState;
 
 /// The construct paths of a stack's resources, by their ids.
-pub type Paths = BTreeMap<String, String>;
+pub type Paths = BTreeMap<ResourceAddress, String>;
 
 /// The names by which an input may call the resources of a stack.
 #[derive(Clone, Copy, Debug)]
@@ -22,12 +23,14 @@ pub(super) struct Names<'a> {
 
 impl Names<'_> {
     /// Whether a name is the logical id of a resource, that id after the stack and a dot, or its construct path.
-    pub fn is_called(&self, id: &str, name: &str) -> bool {
-        name == id || name == self.qualified(id) || self.paths.get(id).is_some_and(|path| path == name)
+    pub fn is_called(&self, address: &ResourceAddress, name: &str) -> bool {
+        name == address
+            || name == self.qualified(address)
+            || self.paths.get(address).is_some_and(|path| path == name)
     }
 
-    pub fn qualified(&self, id: &str) -> String {
-        format!("{}.{id}", self.key.stack)
+    pub fn qualified(&self, address: &ResourceAddress) -> String {
+        format!("{}.{address}", self.key.stack)
     }
 }
 
@@ -38,7 +41,7 @@ pub fn qualified_names(names: &[String], stacks: &[UnplannedStack], paths: &[Pat
         for (stack, paths) in stacks.iter().zip(paths) {
             let known = Names { key: stack.key(), paths };
             found.extend(
-                stack.record.ids().filter(|id| known.is_called(id, name)).map(|id| known.qualified(id)),
+                stack.record.addresses().filter(|id| known.is_called(id, name)).map(|id| known.qualified(id)),
             );
         }
         <[String; 1]>::try_from(found).map_or_else(|_| name.clone(), |[only]| only)
@@ -51,7 +54,7 @@ struct Candidate<'s> {
     /// The position of its stack in the run.
     stack: usize,
     names: Names<'s>,
-    id: &'s str,
+    id: &'s ResourceAddress,
     state: &'s ResourceState,
 }
 
@@ -67,14 +70,14 @@ pub fn mark_recreated(wanted: &[String], stacks: &mut [UnplannedStack], paths: &
     for (position, (stack, paths)) in stacks.iter().zip(paths).enumerate() {
         let names = Names { key: stack.key(), paths };
         let tree = stack.tree()?;
-        for (id, state) in stack.record.resources().filter(|(id, _)| is_wanted_in(&tree, id)) {
+        for (id, state) in stack.record.resource_states().filter(|(id, _)| is_wanted_in(&tree, id)) {
             candidates.push(Candidate { stack: position, names, id, state });
         }
     }
     let mut found = Vec::new();
     for name in wanted {
         let candidate = find(name, &candidates)?;
-        check_replaceable(name, candidate.state.resource_type())?;
+        check_replaceable(name, candidate.state.type_name())?;
         found.push((candidate.stack, candidate.id.to_owned()));
     }
     for (position, id) in found {
@@ -100,7 +103,7 @@ fn find<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Result<&'c Candi
     }
 }
 
-fn check_replaceable(name: &str, type_name: &str) -> Result<()> {
+fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
     let schema = provider::schema_of(type_name)?;
     let needs_name = schema.required.iter().any(|property| property == "Name");
     if needs_name && schema.create_only.iter().any(|path| path.to_string() == "Name") {

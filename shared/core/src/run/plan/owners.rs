@@ -2,7 +2,7 @@
 
 use super::{Action, ExternalState, RunPlan, StackPlan, StackReason};
 use crate::error::{Code, Error};
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::plan::losses::destroys_data;
 use crate::plan::{Operation, Recorded, Step};
 use crate::resource_types::holds_data;
@@ -16,8 +16,8 @@ const SAMPLED: usize = 10;
 /// A resource that a plan deletes, as CloudFormation would know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DoomedResource {
-    pub type_name: String,
-    pub physical_id: String,
+    pub type_name: ResourceType,
+    pub physical_id: PhysicalId,
 }
 
 impl StackPlan {
@@ -29,14 +29,14 @@ impl StackPlan {
                 && step.type_name != NESTED
         };
         let mut steps: Vec<&Step> =
-            self.plan().steps().filter(deletes).filter(|step| step.id == step.logical_id).collect();
+            self.plan().steps().filter(deletes).filter(|step| step.id == step.address).collect();
         if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
             return Vec::new();
         }
         steps.sort_by_key(|step| !destroys_data(step));
         let doomed = |step: &Step| {
-            let physical_id = Recorded(self.record()).reference(&step.logical_id).as_plain()?.to_owned();
-            Some(DoomedResource { type_name: step.type_name.clone(), physical_id })
+            let physical_id = Recorded(self.record()).reference(&step.address).as_plain()?.to_owned();
+            Some(DoomedResource { type_name: step.type_name.clone(), physical_id: physical_id.into() })
         };
         steps.into_iter().filter_map(doomed).take(SAMPLED).collect()
     }
@@ -77,7 +77,7 @@ impl RunPlan<'_> {
             errors.push(
                 Error::new(Code::DataLossRefused, message)
                     .hint(hint)
-                    .detail("logicalId", moved.from.logical_id.as_str()),
+                    .detail("logicalId", moved.from.address()),
             );
         }
         errors
@@ -113,7 +113,7 @@ fn imported_resources(stack: &StackPlan) -> Vec<Error> {
     };
     let refusal = |step: &Step| {
         let message =
-            format!("{} does not expire, because `{}` was imported into it", stack.key(), step.logical_id);
+            format!("{} does not expire, because `{}` was imported into it", stack.key(), step.address);
         Error::new(Code::DataLossRefused, message)
             .hint("destroy the stack yourself, or end the expiry with `--expire-in never`")
     };

@@ -16,7 +16,6 @@ use crate::run::documents::saved_plan::Basis;
 use crate::run::moves::{Move, Moves};
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::run::unchanged::Certainty;
-use crate::state::tree::key_of;
 
 /// A plan of a deploy that has some of its stacks so far.
 pub struct RunPlanner<'c> {
@@ -90,7 +89,7 @@ impl<'c> RunPlanner<'c> {
                 self.takes_away |= !planned.removed.is_empty();
                 self.certainty.add(&stack, planned, !planned.plan.has_steps());
                 for (path, part) in &planned.parts {
-                    self.planned_stacks.plan(&key_of(&key, path), &part.listing);
+                    self.planned_stacks.plan(&path.record_key(&key), &part.listing);
                 }
             }
             Err(_) => self.planned_stacks.fail(&key),

@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::dependents::has_used;
 use super::{Action, Deployment, ExternalState, RunPlan, StackPlan};
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::plan::companions::deleted_target;
 use crate::plan::show::{self, ReaderEffect};
 use crate::plan::{Operation, Step};
@@ -24,7 +25,6 @@ use crate::references::scan;
 use crate::run::documents::plan_outline::PlanOutline;
 use crate::run::documents::saved_plan::Basis;
 use crate::schema::is_custom;
-use crate::state::tree::path_of;
 use crate::state::{Record, ResourceState};
 
 /// How many stacks a message names.
@@ -97,9 +97,9 @@ impl StackPlan {
 
     /// Whether the plan deletes what an earlier deploy has replaced or left.
     pub(super) fn deletes_leftovers(&self) -> bool {
-        let left_over = self.record().deploy().unwrap_or_default().left_over;
+        let deploy = self.record().deploy().unwrap_or_default();
         // Only the step of a pending delete has an id that differs from its logical id.
-        let is_leftover = |step: &Step| step.id != step.logical_id || left_over.contains(&step.id);
+        let is_leftover = |step: &Step| step.id != step.address || deploy.has_left_over(&step.id);
         self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
     }
 
@@ -114,12 +114,12 @@ impl StackPlan {
             })
     }
 
-    fn current_value(&self, path: &str, output: &str) -> Option<Value> {
+    fn current_value(&self, path: &StackPath, output: &str) -> Option<Value> {
         let (_, record) = self.records().into_iter().find(|(own, _)| *own == path)?;
         record.outputs().shift_remove(output)
     }
 
-    fn next_value(&self, path: &str, output: &str) -> NextValue {
+    fn next_value(&self, path: &StackPath, output: &str) -> NextValue {
         let part = self.deployment().and_then(|deployment| deployment.planned.parts.get(path));
         let Some((part, entry)) = part.and_then(|part| Some((part, part.listing.entries.get(output)?)))
         else {
@@ -139,9 +139,9 @@ impl StackPlan {
                 .any(|state| reader.may_have(&state.former_outputs()))
                 .then_some(ReaderEffect::Loses);
         }
-        let path = path_of(self.key(), &reader.source).unwrap_or_default();
-        let current = self.current_value(path, reader.output);
-        if let NextValue::Known(next) = &self.next_value(path, reader.output)
+        let path = StackPath::below(self.key(), &reader.source).unwrap_or_default();
+        let current = self.current_value(&path, reader.output);
+        if let NextValue::Known(next) = &self.next_value(&path, reader.output)
             && reader.compare(Some(next)) == Match::Same
         {
             return None;
@@ -155,11 +155,11 @@ impl StackPlan {
         if may_lose_earlier_value {
             return Some(ReaderEffect::Loses);
         }
-        self.effect_of_change(path, reader.output, losses)
+        self.effect_of_change(&path, reader.output, losses)
     }
 
     /// Returns what the plan does to a reader that has the current value of an output.
-    fn effect_of_change(&self, path: &str, output: &str, losses: &Losses) -> Option<ReaderEffect> {
+    fn effect_of_change(&self, path: &StackPath, output: &str, losses: &Losses) -> Option<ReaderEffect> {
         let current = self.current_value(path, output)?;
         match self.next_value(path, output) {
             NextValue::Known(next) if next == current => None,
@@ -215,7 +215,7 @@ impl RunPlan<'_> {
         let is_imported = |target: ResourceState| {
             let mut steps = self.stacks.iter().flat_map(|other| &other.plan().applies);
             steps.any(|step| {
-                step.operation == Operation::Adopt && step.identifier.as_deref() == Some(target.physical_id())
+                step.operation == Operation::Adopt && step.identifier.as_ref() == Some(target.id())
             })
         };
         if stack.deleted_states().filter_map(deleted_target).any(is_imported) {
@@ -272,7 +272,7 @@ impl RunPlan<'_> {
         // A stack that is only forgotten leaves its proxy stack as it is.
         if self.config.action() != Action::Forget {
             for output in proxy_outputs {
-                if stack.effect_of_change("", &output, &losses) == Some(ReaderEffect::Loses) {
+                if stack.effect_of_change(&StackPath::ROOT, &output, &losses) == Some(ReaderEffect::Loses) {
                     affected.push(show::Reader {
                         output,
                         is_in_cloudformation: true,
@@ -308,8 +308,8 @@ impl RunPlan<'_> {
             self.edges.unprotected(other.key()).iter().any(|edge| edge.consumer == *stack.key())
         });
         let exports = stack.records().into_iter().flat_map(|(_, record)| record.importable());
-        let lost: Vec<String> =
-            exports.filter(|(_, value)| losses.are_named_by(value)).map(|(name, _)| name).collect();
+        let lost: Vec<ExportName> =
+            exports.filter(|(_, value)| losses.are_named_by(value)).map(|(name, _)| name.into()).collect();
         if lost.is_empty() {
             return Vec::new();
         }

@@ -6,6 +6,7 @@
 use serde_json::Value;
 
 use super::{RunPlan, StackPlan};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
 use crate::plan::snapshots::{Capture, has_sources};
@@ -16,7 +17,7 @@ use crate::references::removed::RemovedResources;
 #[derive(Clone, Copy)]
 struct Place<'p> {
     key: &'p RecordKey,
-    id: &'p str,
+    id: &'p ResourceAddress,
 }
 
 pub(super) struct StrandedSnapshot<'p> {
@@ -80,7 +81,7 @@ impl RunPlan<'_> {
                 stranded.extend(lost.map(|id| StrandedSnapshot {
                     snapshot,
                     source,
-                    deleted: (stack.key(), id.to_owned()),
+                    deleted: (stack.key(), id.to_string()),
                 }));
             }
         }
@@ -97,18 +98,21 @@ impl RunPlan<'_> {
             .collect();
         let mut found = Vec::new();
         for stack in &self.stacks {
-            let stays = |id: &str| !stack.plan().steps().any(|step| step.id == id && step.removes());
-            for (id, state) in stack
+            let stays = |address: &ResourceAddress| {
+                !stack.plan().steps().any(|step| step.id == address && step.removes())
+            };
+            for (address, state) in stack
                 .record()
-                .resources()
-                .filter(|(id, state)| has_sources(state.resource_type()) && stays(id))
+                .resource_states()
+                .filter(|(address, state)| has_sources(state.type_name()) && stays(address))
             {
-                let needs = state.dependencies();
+                let needs = state.dependency_list();
                 let Some(capture) = Capture::of(state, &needs) else { continue };
                 for owner in updating.iter().filter(|owner| owner.key().region == stack.key().region) {
                     for (source, _) in capture.sources(owner.record()) {
                         let step = owner.plan().applies.iter().filter(updates).find(|step| step.id == source);
-                        let places = (Place { key: stack.key(), id }, Place { key: owner.key(), id: source });
+                        let places =
+                            (Place { key: stack.key(), id: address }, Place { key: owner.key(), id: source });
                         found.extend(step.map(|step| (places.0, places.1, step)));
                     }
                 }

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{Deployment, RunPlan, StackPlan};
+use crate::address::ResourceAddress;
 use crate::json;
-use crate::name::RecordKey;
+use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::plan::identity::kind_of;
 use crate::plan::restoration::published_resources;
 use crate::plan::{Operation, Step};
@@ -24,7 +25,7 @@ pub type FormerProducers = BTreeMap<RecordKey, Record>;
 /// A store that the app has not used yet.
 struct NewStore {
     stage: Option<String>,
-    type_name: String,
+    type_name: ResourceType,
 }
 
 impl RunPlan<'_> {
@@ -41,8 +42,9 @@ impl RunPlan<'_> {
         for stack in &mut self.stacks {
             let unpublished = stack.unpublished_ids();
             let stage = stack.stage();
-            let has_successor =
-                |type_name: &str| new_stores.iter().any(|new| new.can_succeed(type_name, stage.as_deref()));
+            let has_successor = |type_name: &ResourceType| {
+                new_stores.iter().any(|new| new.can_succeed(type_name, stage.as_deref()))
+            };
             let plan = stack.plan_mut();
 
             for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
@@ -50,7 +52,7 @@ impl RunPlan<'_> {
             }
 
             // A store outside of the run has no step, so the first of its users stands for it.
-            for store in given_up.iter().filter(|store| has_successor(store.resource_type())) {
+            for store in given_up.iter().filter(|store| has_successor(store.type_name())) {
                 let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
                 if let Some(user) = steps.find(|step| has_used(step, store)) {
                     user.has_empty_successor = true;
@@ -66,7 +68,7 @@ impl RunPlan<'_> {
 
         for step in plan.applies.iter().filter(|step| holds_data_of_app(&step.type_name)) {
             if step.operation == Operation::Create && step.restores.is_none() {
-                types.push(step.type_name.as_str());
+                types.push(&step.type_name);
             }
         }
 
@@ -76,7 +78,7 @@ impl RunPlan<'_> {
             let stays = plan.deletes.iter().all(|step| step.id != id);
             let returns = stack.is_rolled_back() || left_over.iter().any(|left| left == id);
             if stays && !returns && (unpublished.contains(id) || self.begins_using(store)) {
-                types.push(store.resource_type());
+                types.push(store.type_name());
             }
         }
 
@@ -109,7 +111,7 @@ impl RunPlan<'_> {
 }
 
 impl NewStore {
-    fn can_succeed(&self, type_name: &str, stage: Option<&str>) -> bool {
+    fn can_succeed(&self, type_name: &ResourceType, stage: Option<&str>) -> bool {
         let is_in_stage = stage.is_none() || self.stage.as_deref() == stage;
         is_in_stage && kind_of(&self.type_name) == kind_of(type_name)
     }
@@ -139,8 +141,8 @@ impl StackPlan {
         let warning = |step: &Step| {
             format!(
                 "`{}` of `{}` stays in AWS with its data, and the app gets an empty {}",
-                step.identifier.as_deref().unwrap_or_default(),
-                step.logical_id,
+                step.identifier.as_ref().unwrap_or(PhysicalId::unknown()),
+                step.address,
                 step.type_name
             )
         };
@@ -161,15 +163,15 @@ impl StackPlan {
     }
 
     /// Returns the ids of the resources on record that use a store.
-    fn users_of(&self, store: &ResourceState) -> impl Iterator<Item = &str> {
-        let resources = self.record().resources();
+    fn users_of(&self, store: &ResourceState) -> impl Iterator<Item = &ResourceAddress> {
+        let resources = self.record().resource_states();
         resources
-            .filter(move |(_, state)| uses(state.resource_type(), state.properties(), store))
+            .filter(move |(_, state)| uses(state.type_name(), state.properties(), store))
             .map(|(id, _)| id)
     }
 
     /// Returns the resources that the stack has created, and that no successful deploy has had.
-    fn unpublished_ids(&self) -> BTreeSet<String> {
+    fn unpublished_ids(&self) -> BTreeSet<ResourceAddress> {
         let record = self.record();
         let published = published_resources(record).unwrap_or_default();
         // The records of other tools and of early versions of cdkd do not tell.
@@ -179,7 +181,7 @@ impl StackPlan {
 
         let left_over = record.deploy().unwrap_or_default().left_over;
         let mut ids = BTreeSet::new();
-        for (id, state) in record.resources() {
+        for (id, state) in record.resource_states() {
             let was_published = published.contains_key(id) || left_over.iter().any(|left| left == id);
             if was_created_in_place(state) && !was_published {
                 ids.insert(id.to_owned());
@@ -189,8 +191,8 @@ impl StackPlan {
     }
 }
 
-fn stores(record: &Record) -> impl Iterator<Item = (&str, &ResourceState)> {
-    record.resources().filter(|(_, state)| holds_data_of_app(state.resource_type()))
+fn stores(record: &Record) -> impl Iterator<Item = (&ResourceAddress, &ResourceState)> {
+    record.resource_states().filter(|(_, state)| holds_data_of_app(state.type_name()))
 }
 
 fn was_created_in_place(state: &ResourceState) -> bool {
@@ -198,11 +200,11 @@ fn was_created_in_place(state: &ResourceState) -> bool {
 }
 
 fn has_used(step: &Step, store: &ResourceState) -> bool {
-    step.before.as_ref().is_some_and(|state| uses(state.resource_type(), state.properties(), store))
+    step.before.as_ref().is_some_and(|state| uses(state.type_name(), state.properties(), store))
 }
 
 /// Whether a resource is told of a store in order to work with its data. Policies and alarms also name stores that nobody uses.
-fn uses(type_name: &str, properties: &Value, store: &ResourceState) -> bool {
+fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> bool {
     let facts = facts(type_name);
     let only_accompanies = facts.is_attachment
         || facts.is_alarm
@@ -213,13 +215,13 @@ fn uses(type_name: &str, properties: &Value, store: &ResourceState) -> bool {
         return false;
     }
 
-    let mut names = store.arn().into_iter().chain([store.physical_id()]);
+    let mut names = store.arn().into_iter().chain([store.id().as_str()]);
     names.any(|name| json::strings(properties).any(|text| contains_name(text, name)))
 }
 
 fn leaves_store_in_aws(step: &Step) -> bool {
     step.operation == Operation::Retain
-        && step.id == step.logical_id
+        && step.id == step.address
         && !step.lets_go()
         && holds_data_of_app(&step.type_name)
 }

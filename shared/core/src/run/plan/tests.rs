@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::address::ResourceAddress;
 use crate::assembly::input::DestroyConditions;
 use crate::error::{Code, Result};
 use crate::input::options::Approval;
@@ -58,7 +59,7 @@ fn record(name: &str, resources: &Value, mut fields: Value) -> Record {
         let mut state = ResourceState::new(resource["Type"].as_str().unwrap(), &physical_id);
         state.set_properties(resource["Properties"].clone());
         state.set_provisioned_by(ProvisionedBy::CloudControl);
-        record.put_resource(id, state);
+        record.put_resource(&id.as_str().into(), state);
     }
     let deploy = record.deploy().unwrap_or_default();
     record.set_deploy(&Deploy {
@@ -70,7 +71,7 @@ fn record(name: &str, resources: &Value, mut fields: Value) -> Record {
 }
 
 fn stack_with(name: &str, record: Record, template: &Value, lookups: Lookups) -> UnplannedStack {
-    let documents = [(String::new(), template.to_string().into_bytes())].into();
+    let documents = [(StackPath::ROOT, template.to_string().into_bytes())].into();
     let inputs = StackInputs::new(StackConfig::new(&key(name)), documents).unwrap();
     let parameters = inputs.bind(&record).unwrap();
     let id = placeholder_stack_id(&account(), &inputs.key);
@@ -140,7 +141,7 @@ fn read_outputs(stack: &UnplannedStack, planned: &PlannedStacks) -> Result<Impor
 fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
     let mut planned_stacks = PlannedStacks::default();
     for of in stacks.iter().flat_map(|stack| stack.names().unwrap()) {
-        planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter().map(String::as_str));
+        planned_stacks.add(&of.key, of.before.as_ref(), of.names.iter());
     }
     let mut planner = RunPlanner::new(config, Moves::default(), planned_stacks, DroppedExports::new());
     for stack in stacks {
@@ -148,7 +149,7 @@ fn plan(config: &RunConfig, stacks: Vec<UnplannedStack>) -> RunPlan<'_> {
             read_outputs(&stack, &planner.planned_stacks).and_then(|imported| stack.plan(&imported));
         planner.add(stack, outcome);
     }
-    let paths = [(key("Api"), [("Jobs".to_owned(), "Dev/Api/Jobs".to_owned())].into())].into();
+    let paths = [(key("Api"), [("Jobs".into(), "Dev/Api/Jobs".into())].into())].into();
     planner.finish(paths, &BTreeMap::new()).unwrap()
 }
 
@@ -409,7 +410,7 @@ fn p36_a_version_that_stays_refuses_the_delete_of_what_it_has_read_also_from_ano
     let [deployed, version] = function_and_version(&json!("the-orders"), "one");
     let [wanted, _] = function_and_version(&read, "one");
     let config = deploy(Guards::default(), &["Store", "Api", "Live"]);
-    let refusals = |queue_name: &str, recreate: &[String]| {
+    let refusals = |queue_name: &str, recreate: &[ResourceAddress]| {
         let mut live = stack("Live", &json!({"Release": version}), &json!({"Release": version}));
         live.recreate = recreate.to_vec();
         let stacks =
@@ -455,11 +456,11 @@ fn p36_the_deployment_of_an_http_api_follows_an_integration_behind_its_route() {
     let mut api = stack("Api", &resources("https://old"), &resources("https://new"));
     for (id, need) in [("Route", "Target"), ("Release", "Route")] {
         let mut state = api.record.resource(id).unwrap();
-        state.set_dependencies(&[need.to_owned()]);
-        api.record.put_resource(id, state);
+        state.set_dependencies(&[need.into()]);
+        api.record.put_resource(&id.into(), state);
     }
     let planned = api.plan(&Imported::default()).unwrap();
-    assert_eq!(planned.plan.step("Release").unwrap().operation, Operation::Replace);
+    assert_eq!(planned.plan.step(&"Release".into()).unwrap().operation, Operation::Replace);
 }
 
 #[test]
@@ -575,8 +576,8 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     let mut stacks =
         renamed(&json!({"Jobs": queue("jobs"), "Key": topic()}), &json!({"Jobs": queue("jobs")}));
     let mut jobs = stacks[1].record.resource("Jobs").unwrap();
-    jobs.set_dependencies(&["Key".to_owned()]);
-    stacks[1].record.put_resource("Jobs", jobs);
+    jobs.set_dependencies(&["Key".into()]);
+    stacks[1].record.put_resource(&"Jobs".into(), jobs);
     let [mut new, mut old] =
         <[Record; 2]>::try_from(moved(&stacks).records().cloned().collect::<Vec<_>>()).unwrap();
 
@@ -603,17 +604,14 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     let deletes = crate::plan::destroy(&key("Old"), &old, &crate::plan::Retained::default()).unwrap().deletes;
     let steps: Vec<_> =
         deletes.iter().map(|step| (step.id.as_str(), step.operation, step.needs.clone())).collect();
-    assert_eq!(
-        steps,
-        [("Jobs", Operation::Delete, vec![]), ("Key", Operation::Delete, vec!["Jobs".to_owned()])]
-    );
+    assert_eq!(steps, [("Jobs", Operation::Delete, vec![]), ("Key", Operation::Delete, vec!["Jobs".into()])]);
 }
 
 #[test]
 fn a_plan_warns_of_a_call_that_another_run_has_left_open() {
     let resources = json!({"Jobs": queue("jobs")});
     let mut stack = stack("Api", &resources, &resources);
-    stack.open_calls.insert("Jobs".to_owned());
+    stack.open_calls.insert("Jobs".into());
     let warnings = stack.plan(&Imported::default()).unwrap().plan.warnings;
     assert!(warnings.iter().any(|warning| warning.contains("has begun to change `Jobs`")), "{warnings:?}");
 }
@@ -645,7 +643,7 @@ fn a_retained_store_that_gives_way_to_an_empty_one_is_named() {
         let mut api = stack("Api", &json!({"Jobs": queue("old")}), &json!({"Next": successor}));
         let mut jobs = api.record.resource("Jobs").unwrap();
         jobs.set_deletion_policy(Some(crate::template::DeletionPolicy::Retain));
-        api.record.put_resource("Jobs", jobs);
+        api.record.put_resource(&"Jobs".into(), jobs);
         let verdict = judge(&plan(&config, vec![api]), &ExternalState::default());
         let warnings = verdict.stacks.values().flat_map(|stack| &stack.warnings);
         assert_eq!(
@@ -661,7 +659,7 @@ fn a_name_is_qualified_only_if_it_means_one_resource() {
         stack("Api", &json!({"Jobs": queue("a"), "Dead": queue("b")}), &json!({"T": topic()})),
         stack("Web", &json!({"Jobs": queue("c")}), &json!({"T": topic()})),
     ];
-    let paths = [[("Jobs".to_owned(), "Dev/Api/Jobs".to_owned())].into(), Paths::new()];
+    let paths = [[("Jobs".into(), "Dev/Api/Jobs".into())].into(), Paths::new()];
     let names = ["Dev/Api/Jobs", "Dead", "Jobs", "Web.Jobs"].map(str::to_owned);
     assert_eq!(qualified_names(&names, &stacks, &paths), ["Api.Jobs", "Api.Dead", "Jobs", "Web.Jobs"]);
 }

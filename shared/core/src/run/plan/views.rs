@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::snapshots::warnings_of;
 use super::{Action, Deployment, ExternalState, RunPlan, StackReason, Work};
-use crate::name::{RecordKey, Region};
+use crate::name::{ExportName, RecordKey, Region};
 use crate::plan::denying;
 use crate::plan::show::{self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView};
 use crate::references::edges::{EdgeKind, Edges};
@@ -14,7 +14,7 @@ use crate::run::moves::Move;
 
 impl Deployment {
     /// Returns the exports that are shown with their consumers, because they change or go.
-    pub(super) fn shown_exports(&self) -> Vec<String> {
+    pub(super) fn shown_exports(&self) -> Vec<ExportName> {
         let difference = self.planned.difference();
         difference.changed.iter().cloned().chain(difference.withdrawn_names()).collect()
     }
@@ -30,11 +30,11 @@ impl Deployment {
         }
         let scanned = scan::consumers(key, Some(&names), external.records.iter().copied());
         for consumer in scanned.unwrap_or_default().consumers {
-            found.entry(consumer.export).or_default().push(consumer.key.to_string());
+            found.entry(consumer.export.into()).or_default().push(consumer.key.to_string());
         }
         for importer in external.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
             let name = format!("{} in CloudFormation", importer.key);
-            found.entry(importer.export.clone()).or_default().push(name);
+            found.entry(importer.export.to_string()).or_default().push(name);
         }
         found
     }
@@ -129,7 +129,7 @@ impl RunPlan<'_> {
         for (place, end) in [(&mut shown.from, &moved.from), (&mut shown.to, &moved.to)] {
             let key = RecordKey::new(end.stack.clone(), moved.region.clone());
             let stack = self.stacks.iter().find(|stack| *stack.key() == key);
-            place.path = stack.and_then(|stack| stack.paths.get(&end.logical_id)).cloned();
+            place.path = stack.and_then(|stack| stack.paths.get(end.logical_id.as_str())).cloned();
         }
         shown
     }
@@ -141,7 +141,7 @@ impl RunPlan<'_> {
             self.deployments().filter(|deployment| deployment.stack.key().region == *region)
         {
             for export in stack.own_reads.values().flat_map(|reads| reads.exports.keys()) {
-                importers.entry(export.clone()).or_default().push(stack.key().to_string());
+                importers.entry(export.to_string()).or_default().push(stack.key().to_string());
             }
         }
         importers

@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::plan::provenance::fingerprint;
 use crate::references::edges::Edge;
@@ -85,7 +86,7 @@ impl Uses {
             moving.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
             if operation == RunOperation::Destroy {
                 // A destroy takes such a move back, so the old stack has the resource.
-                let arrivals = record.resources().filter_map(|(_, state)| state.arrival());
+                let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
                 let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
                 returning.extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
             }
@@ -193,9 +194,10 @@ impl Uses {
 
 /// Whether one of a stack's own resources depends on one that is moving in.
 fn builds_on_arrivals(record: &Record) -> bool {
-    let arrivals: BTreeSet<&str> = record.arrivals().collect();
-    let mut own = record.resources().chain(record.pending_states()).filter(|(id, _)| !arrivals.contains(id));
-    own.any(|(_, state)| state.dependency_ids().any(|id| arrivals.contains(id)))
+    let arrivals: BTreeSet<&ResourceAddress> = record.arrived_resources().collect();
+    let mut own =
+        record.resource_states().chain(record.pending_resources()).filter(|(id, _)| !arrivals.contains(id));
+    own.any(|(_, state)| state.depends_on().any(|id| arrivals.contains(id)))
 }
 
 /// Returns the positions of the stacks that hold a resource, each with that of its owner. The value may have come through other
@@ -206,14 +208,14 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
     let mut exporters = BTreeMap::new();
     for &(at, record) in records {
         let moved = record
-            .resources()
-            .chain(record.pending_states())
+            .resource_states()
+            .chain(record.pending_resources())
             .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
         for own in record.exposed() {
             owners.entry((region(at), own)).or_insert(at);
         }
         owners.extend(moved.map(|(_, state)| ((region(at), fingerprint(state)), at)));
-        exporters.extend(record.owned_names().into_iter().map(|name| ((region(at), name), at)));
+        exporters.extend(record.reserved_names().into_iter().map(|name| ((region(at), name), at)));
     }
     let mut held = Pairs::new();
     let mut exported = Pairs::new();
@@ -224,7 +226,7 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
             pairs.extend(of_resources.map(|owner| (at, *owner)));
         }
         let names = record.reads::<CfnImport>().unwrap_or_default().into_iter();
-        let of_names = names.filter_map(|import| exporters.get(&(region(at), import.export_name)));
+        let of_names = names.filter_map(|import| exporters.get(&(region(at), import.export_name.into())));
         held.extend(of_names.map(|owner| (at, *owner)));
     }
     (held, exported)
@@ -234,7 +236,7 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
 fn readers_of_moved_resources(records: &[(usize, &Record)]) -> Pairs {
     let mut pairs = Pairs::new();
     for &(owner, record) in records {
-        let values = record.resources().map(|(_, state)| state.former_outputs());
+        let values = record.resource_states().map(|(_, state)| state.former_outputs());
         let values: Vec<_> = values.filter(|values| !values.is_empty()).collect();
         if values.is_empty() {
             continue;

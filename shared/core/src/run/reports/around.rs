@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use indexmap::IndexSet;
 use serde_json::{Map, Value, json};
 
+use crate::address::ResourceAddress;
 use crate::plan::show::{Difference, UncertainInputs, differences, unknown_values};
 use crate::plan::{self, Plan, PlannedResources, show};
 use crate::references::exports::Why;
 use crate::run::plan::StackReason;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
 use crate::schema;
-use crate::state::tree::{id, key_of};
 use crate::state::{AppMembership, Record};
 use crate::template::{ChangeLikelihood, ValueSources};
 use crate::text::format_time;
@@ -33,7 +33,7 @@ impl UnplannedStack {
             ..show::Around::default()
         };
         for (path, part) in &planned.parts {
-            let before = self.before(path).unwrap_or_else(|| Record::new(&key_of(self.key(), path)));
+            let before = self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
             let outputs = before.outputs();
             let exports = before.importable();
             let now = |name: &str| part.listing.preview(name);
@@ -44,22 +44,24 @@ impl UnplannedStack {
             around.outputs.extend(
                 names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
                     show::Published {
-                        name: id(path, name),
+                        name: path.join(name).into(),
                         before: outputs.get(name).cloned(),
                         after: now(name),
                     }
                 }),
             );
-            let exported = part.listing.export_names().map(str::to_owned);
+            let exported = part.listing.export_names().map(String::from);
             let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
             around.exports.extend(names.into_iter().map(|name| {
                 let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
                 let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
                 show::Exported {
-                    names: gone.and_then(|gone| match &gone.why {
-                        Why::Names(id) => Some(id.clone()),
-                        _ => None,
-                    }),
+                    names: gone
+                        .and_then(|gone| match &gone.why {
+                            Why::Names(id) => Some(id.clone()),
+                            _ => None,
+                        })
+                        .map(String::from),
                     consumers: consumers.get(&name).cloned().unwrap_or_default(),
                     published: show::Published {
                         before: exports.get(&name).cloned(),
@@ -149,7 +151,7 @@ impl UnplannedStack {
     }
 
     /// Returns the properties of the steps that were planned with values which may still change, with these as unknown.
-    fn at_worst(&self, plan: &Plan) -> BTreeMap<String, Value> {
+    fn at_worst(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Value> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
         let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
@@ -168,7 +170,7 @@ impl UnplannedStack {
     }
 
     /// Returns the values because of which steps are checked or may replace their resources, by the ids of the steps.
-    fn uncertain_inputs(&self, plan: &Plan) -> BTreeMap<String, UncertainInputs> {
+    fn uncertain_inputs(&self, plan: &Plan) -> BTreeMap<ResourceAddress, UncertainInputs> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
         let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
@@ -189,12 +191,17 @@ impl UnplannedStack {
     }
 
     /// Returns the text that a property will have after a plan, unless it may still change or has a secret.
-    pub(crate) fn certain_text(&self, plan: &Plan, id: &str, property: &str) -> Option<String> {
+    pub(crate) fn certain_text(
+        &self,
+        plan: &Plan,
+        address: &ResourceAddress,
+        property: &str,
+    ) -> Option<String> {
         let tree = self.tree().ok()?;
         let resources = PlannedResources::new(&self.record, plan);
         let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let Node::Map(properties) = resources
-            .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(id, known))
+            .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(address, known))
             .ok()?
         else {
             return None;
@@ -203,11 +210,11 @@ impl UnplannedStack {
     }
 
     /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
-    fn policies(&self, plan: &Plan) -> BTreeMap<String, Vec<Difference>> {
+    fn policies(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Vec<Difference>> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let of_step = |step: &plan::Step| {
             let state = step.before.as_ref()?;
-            let (_, resource) = tree.resource(&step.logical_id)?;
+            let (_, resource) = tree.resource(&step.address)?;
             let [before, after] = [
                 [state.deletion_policy(), state.update_replace_policy()],
                 [resource.deletion_policy, resource.update_replace_policy],
@@ -216,7 +223,7 @@ impl UnplannedStack {
                 let named = ["DeletionPolicy", "UpdateReplacePolicy"].into_iter().zip(policies);
                 named.filter_map(|(name, policy)| Some((name, json!(policy?)))).collect::<Value>()
             });
-            Some((step.logical_id.clone(), differences(&before, &after)))
+            Some((step.address.clone(), differences(&before, &after)))
         };
         plan.applies.iter().filter_map(of_step).collect()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::Selection;
 use crate::assembly::constructs::Construct;
 use crate::error::{Cause, Error};
@@ -11,13 +12,12 @@ use crate::name::RecordKey;
 use crate::run::document;
 use crate::run::queue::order;
 use crate::run::steps::finish::RunResult;
-use crate::state::tree::id;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constructs {
     pub execution: String,
     /// The constructs by the ids of their stacks, and then by those of their resources.
-    pub stacks: BTreeMap<String, BTreeMap<String, Construct>>,
+    pub stacks: BTreeMap<String, BTreeMap<ResourceAddress, Construct>>,
 }
 
 document!(Constructs, "constructs.json", execution);
@@ -38,7 +38,7 @@ impl Constructs {
     }
 
     /// Adds construct paths by the ids of resources. A path that is known already stays. `stack` is `name/region`.
-    pub fn add_paths(&mut self, stack: &str, paths: BTreeMap<String, String>) {
+    pub fn add_paths(&mut self, stack: &str, paths: BTreeMap<ResourceAddress, String>) {
         let known = self.stacks.entry(stack.to_owned()).or_default();
         for (id, path) in paths {
             known.entry(id).or_insert(Construct { path, source: None });
@@ -46,7 +46,7 @@ impl Constructs {
     }
 
     /// Returns the construct paths of a stack's resources by their ids.
-    pub fn paths(&self, key: &RecordKey) -> impl Iterator<Item = (String, String)> {
+    pub fn paths(&self, key: &RecordKey) -> impl Iterator<Item = (ResourceAddress, String)> {
         self.stacks
             .get(&order::id(key))
             .into_iter()
@@ -75,13 +75,13 @@ impl Constructs {
         }
         let stack = text("stack")?;
         let logical_id = text("logicalId")?;
-        let (root, nested) = stack.split_once('~').unwrap_or((stack, ""));
+        let (root, nested) = StackPath::split_stack_name(stack);
         let is_meant = |key: &str| {
             key.split_once('/')
                 .is_some_and(|(name, region)| name == root && text("region").is_none_or(|own| own == region))
         };
         let (_, all) = self.stacks.iter().find(|(key, _)| is_meant(key))?;
-        all.get(&id(nested, logical_id)).or_else(|| all.get(logical_id))
+        all.get(&nested.join(logical_id)).or_else(|| all.get(logical_id))
     }
 
     /// Returns a result whose steps have construct paths instead of logical ids. It is only for pages that people read.

@@ -1,5 +1,6 @@
 //! Reports what the steps of a plan have done, for the result of a run.
 
+use crate::address::ResourceAddress;
 use crate::plan::{Counts, Operation, Plan, Step};
 use crate::provider::identifiers;
 use crate::run::steps::apply::{DoneStep, Work};
@@ -41,7 +42,7 @@ impl Plan {
         let waiting = record.pending_deletes();
         let is_reported = |step: &Step| {
             ended.iter().any(|done| {
-                done.logical_id == step.logical_id && matches!(done.operation, Work::Retain | Work::Note)
+                done.logical_id == step.address && matches!(done.operation, Work::Retain | Work::Note)
             })
         };
         let steps = self.steps().filter(|step| {
@@ -52,13 +53,10 @@ impl Plan {
         });
         let warning = |step: &Step| {
             let state = step.before.as_ref()?;
-            let ids = if step.provisioner.has_parts() {
-                identifiers(state)
-            } else {
-                state.cloud_control_resources()
-            };
+            let ids =
+                if step.provisioner.has_parts() { identifiers(state) } else { state.cloud_control_parts() };
             let ids: Vec<String> = ids.into_iter().map(|(_, id)| format!("`{id}`")).collect();
-            Some(format!("`{}` stays in AWS as {}", step.logical_id, ids.join(" and ")))
+            Some(format!("`{}` stays in AWS as {}", step.address, ids.join(" and ")))
         };
         steps.filter_map(warning).collect()
     }

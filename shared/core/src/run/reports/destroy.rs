@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::address::ResourceAddress;
 use crate::error::{Cause, Code, Error};
-use crate::name::{RecordKey, Region, StackName};
+use crate::name::{RecordKey, Region, ResourceType, StackName};
 use crate::plan::{Operation, Plan};
 use crate::run::steps::finish::first_items;
 use crate::state::{Record, ResourceState};
@@ -26,14 +27,15 @@ pub struct DestroyOutlook {
 pub struct Resource {
     pub stack: StackName,
     pub region: Region,
-    pub logical_id: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
     #[serde(rename = "type")]
-    pub type_name: String,
+    pub type_name: ResourceType,
 }
 
 /// Returns the stacks from which resources have come in moves that are not finished.
 pub fn former_stacks(key: &RecordKey, record: &Record) -> BTreeSet<RecordKey> {
-    let names = record.arrivals().filter_map(|id| record.view(id)?.former_stack());
+    let names = record.arrived_resources().filter_map(|id| record.view(id)?.former_stack());
     names.map(|name| RecordKey::new(name, key.region.clone())).collect()
 }
 
@@ -49,12 +51,14 @@ pub fn unfinished_move(
     former: &RecordKey,
     there: &Record,
 ) -> Option<Error> {
-    let is_held = |id: &&str| record.resource(id).is_some_and(|state| there.has_departure_of(&state));
+    let is_held = |address: &&ResourceAddress| {
+        record.resource(address).is_some_and(|state| there.has_departure_of(&state))
+    };
     if former.region != key.region {
         return None;
     }
-    let id = record.arrivals().find(is_held)?;
-    Some(move_not_finished(key, &format!("`{id}` from {former}")))
+    let address = record.arrived_resources().find(is_held)?;
+    Some(move_not_finished(key, &format!("`{address}` from {former}")))
 }
 
 /// Refuses to destroy the source stack of a move until the destination has been deployed. Until then, the moved resource may depend
@@ -71,7 +75,7 @@ pub fn unfinished_departure(
     if new.region != key.region {
         return None;
     }
-    let (id, _) = there.resources().find(|(_, state)| is_waiting(state))?;
+    let (id, _) = there.resource_states().find(|(_, state)| is_waiting(state))?;
     Some(move_not_finished(key, &format!("`{id}` to {new}")))
 }
 
@@ -94,9 +98,9 @@ impl DestroyOutlook {
                     _ => continue,
                 };
                 let RecordKey { stack, region } = plan.key.clone();
-                let logical_id = step.logical_id.clone();
+                let logical_id = step.address.clone();
                 let type_name = step.type_name.clone();
-                list.push(Resource { stack, region, logical_id, type_name });
+                list.push(Resource { stack, region, address: logical_id, type_name });
             }
         }
         outlook

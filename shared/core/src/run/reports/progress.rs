@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::address::ResourceAddress;
+use crate::name::ResourceType;
 use crate::run::document;
-use crate::run::steps::apply::{DoneStep, PlannedStep, Work, logical_id};
+use crate::run::steps::apply::{DoneStep, PlannedStep, Work};
 use crate::schedule::Schedule;
 use crate::text::format_time;
 use crate::timestamp::Timestamp;
@@ -41,9 +43,10 @@ document!(Progress, "progress.json", execution);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RunningStep {
-    pub logical_id: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
-    pub type_name: Option<String>,
+    pub type_name: Option<ResourceType>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Work>,
     /// A time for people, such as `2026-11-30 20:25:52 UTC`.
@@ -56,12 +59,13 @@ pub struct RunningStep {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WaitingStep {
-    pub logical_id: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
     #[serde(rename = "type", default, skip_serializing_if = "Option::is_none")]
-    pub type_name: Option<String>,
+    pub type_name: Option<ResourceType>,
     /// The logical ids of the resources that come first. If there are none, the limit of steps at once is
     /// reached.
-    pub waits_for: Vec<String>,
+    pub waits_for: Vec<ResourceAddress>,
 }
 
 impl Progress {
@@ -71,28 +75,28 @@ impl Progress {
     pub fn of(
         execution: &str,
         schedule: &Schedule,
-        planned: &BTreeMap<String, PlannedStep>,
-        running: &BTreeMap<String, Timestamp>,
+        planned: &BTreeMap<ResourceAddress, PlannedStep>,
+        running: &BTreeMap<ResourceAddress, Timestamp>,
         ended: &[DoneStep],
         failed: &[DoneStep],
     ) -> Self {
-        let type_name = |id: &str| planned.get(id).map(|step| step.type_name.clone());
+        let type_name = |address: &ResourceAddress| planned.get(address).map(|step| step.type_name.clone());
         let running: Vec<RunningStep> = running
             .iter()
-            .map(|(id, since)| RunningStep {
-                logical_id: logical_id(id).to_owned(),
-                type_name: type_name(id),
-                operation: planned.get(id).map(|step| step.operation),
+            .map(|(address, since)| RunningStep {
+                address: address.without_number(),
+                type_name: type_name(address),
+                operation: planned.get(address).map(|step| step.operation),
                 since: format_time(*since),
                 started: *since,
             })
             .collect();
         let waiting: Vec<WaitingStep> = schedule
             .waiting()
-            .map(|(id, needs)| WaitingStep {
-                logical_id: logical_id(id).to_owned(),
-                type_name: type_name(id),
-                waits_for: needs.into_iter().map(|need| logical_id(need).to_owned()).collect(),
+            .map(|(address, needs)| WaitingStep {
+                address: address.without_number(),
+                type_name: type_name(address),
+                waits_for: needs.into_iter().map(|need| need.without_number()).collect(),
             })
             .collect();
         let left = running.len() + waiting.len();
@@ -127,18 +131,18 @@ mod tests {
     fn who_works_since_when_and_who_waits_for_what() {
         let steps = [("Role", "", 3), ("Db#1", "", 2), ("Queue", "", 1), ("Api", "Role Db#1", 1)];
         let mut schedule = Schedule::new(steps.map(|(id, needs, weight)| {
-            (id.to_owned(), needs.split_whitespace().map(str::to_owned).collect::<Vec<_>>(), weight)
+            (id.into(), needs.split_whitespace().map(Into::into).collect::<Vec<_>>(), weight)
         }));
         assert_eq!(schedule.start().as_deref(), Some("Role"));
         assert_eq!(schedule.start().as_deref(), Some("Db#1"));
-        schedule.finish("Role", true);
+        schedule.finish(&"Role".into(), true);
         let planned = PlannedStep {
             physical_id: None,
             type_name: "AWS::RDS::DBInstance".into(),
             operation: Work::Delete,
         };
-        let planned = BTreeMap::from([("Db#1".to_owned(), planned)]);
-        let running = BTreeMap::from([("Db#1".to_owned(), Timestamp::from_millis(1_709_251_199_999))]);
+        let planned = BTreeMap::from([("Db#1".into(), planned)]);
+        let running = BTreeMap::from([("Db#1".into(), Timestamp::from_millis(1_709_251_199_999))]);
         let expected = json!({
             "execution": "arn:e", "done": 1, "left": 3,
             "running": [{

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_with::VecSkipError;
 
+use crate::address::ResourceAddress;
 use crate::error::Cause;
 use crate::plan::show::StackView;
 use crate::run::steps::finish::{Outcome, StackResult};
@@ -60,7 +61,7 @@ pub struct DestroyView {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PlanView {
-    pub deleted_paths: BTreeMap<String, String>,
+    pub deleted_paths: BTreeMap<ResourceAddress, String>,
 }
 
 /// Reads a view of a document. One that has another form gives an empty view.

@@ -8,19 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 
 use super::{Returning, refusal};
+use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
-use crate::name::{RecordKey, Region, StackName};
+use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
 use crate::plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
 use crate::plan::{Operation, replacement_policy};
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::{BEFORE, Log, RollbackPoint};
 use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
-use crate::state::tree::{NESTED, parts};
+use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceLocation, ResourceState};
 
 /// The physical ids that the input gives for resources, by their stacks and ids.
-pub type Given = BTreeMap<RecordKey, IndexMap<String, String>>;
+pub type Given = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
 
 /// Returns the restoration of each stack.
 ///
@@ -69,7 +70,7 @@ pub fn restorations(
 fn take_given(
     restoration: &mut Restoration,
     stack: &Returning,
-    given: Option<&IndexMap<String, String>>,
+    given: Option<&IndexMap<ResourceAddress, PhysicalId>>,
     run: &str,
 ) {
     for (id, physical_id) in given.into_iter().flatten() {
@@ -83,9 +84,9 @@ fn take_given(
 
 impl Returning {
     /// Returns the type that a resource has in the earlier revision.
-    pub fn earlier_type(&self, id: &str) -> Option<&str> {
-        let (path, logical_id) = parts(id);
-        self.revision.as_ref()?.templates.get(path)?["Resources"][logical_id]["Type"].as_str()
+    pub fn earlier_type(&self, address: &ResourceAddress) -> Option<&str> {
+        let (path, logical_id) = address.parts();
+        self.revision.as_ref()?.templates.get(&path)?["Resources"][logical_id.as_str()]["Type"].as_str()
     }
 
     /// Returns the resources of the earlier deploy, if the history or the record lists them.
@@ -127,8 +128,8 @@ fn hint_of_earlier_move(run: &str) -> String {
     format!("the move began in an earlier run; undo that too: `cdkdctl rollback --to {run}{BEFORE}`")
 }
 
-fn place(stack: &StackName, id: &str) -> ResourceLocation {
-    ResourceLocation { stack: stack.clone(), logical_id: id.to_owned() }
+fn place(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
+    ResourceLocation::new(stack, address)
 }
 
 impl<'p> Past<'p> {
@@ -137,7 +138,7 @@ impl<'p> Past<'p> {
         let mut owned = BTreeSet::new();
         for (name, stack) in &stacks {
             entries.extend(stack.undone.iter().map(|(key, entry)| (key.at, *name, entry)));
-            let states = stack.record.resources().chain(stack.record.pending_states());
+            let states = stack.record.resource_states().chain(stack.record.pending_resources());
             owned.extend(
                 states
                     .filter(|(_, state)| state.destination().is_none())
@@ -176,7 +177,7 @@ impl<'p> Past<'p> {
             }
         }
         for change in &stored.entry.changes {
-            let now = place(stack, &change.logical_id);
+            let now = place(stack, ResourceAddress::borrowed(&change.logical_id));
             let way = self.way(&now);
             // After an undone run has put another resource here, the retained one is no longer that of the
             // earlier deploy.
@@ -206,7 +207,7 @@ impl<'p> Past<'p> {
     /// Returns the resources on record, each with its place and its way.
     fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Way)> {
         let of = |(name, stack): (&&'p StackName, &&'p Returning)| {
-            let states = stack.record.resources().filter(|(_, state)| state.resource_type() != NESTED);
+            let states = stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED);
             states.map(|(id, state)| (place(name, id), state, self.way(&place(name, id)))).collect::<Vec<_>>()
         };
         self.stacks.iter().flat_map(of)
@@ -223,8 +224,8 @@ impl<'p> Past<'p> {
         for (_, state, way) in
             self.current().filter(|(_, _, way)| way.first.stack == *name && way.last_step.is_none())
         {
-            if stack.earlier_type(&way.first.logical_id) == Some(state.resource_type()) {
-                resources.insert(way.first.logical_id, identity_of(state));
+            if stack.earlier_type(way.first.address()) == Some(state.type_name()) {
+                resources.insert(way.first.address().clone(), identity_of(state));
             }
         }
         resources
@@ -249,7 +250,7 @@ impl<'p> Past<'p> {
         name: &StackName,
         resources: &ResourceIdentities,
         log: &Log,
-    ) -> BTreeMap<String, ResourceState> {
+    ) -> BTreeMap<ResourceAddress, ResourceState> {
         let mut retained = BTreeMap::new();
         for (id, identity) in resources.iter().filter(|(_, identity)| !self.owned.contains(*identity)) {
             let state = match self.removal(identity) {
@@ -271,7 +272,7 @@ impl<'p> Past<'p> {
             return retained;
         };
         for (first, change) in self.left.iter().filter(|(first, _)| first.stack == *name) {
-            let id = &first.logical_id;
+            let id = first.address();
             let is_missing = stack.earlier_type(id) == Some(&change.type_name) && !resources.contains_key(id);
             if let Some(physical_id) = change.retained.as_ref()
                 && is_missing
@@ -340,12 +341,11 @@ impl<'p> Past<'p> {
         let mut errors = Vec::new();
         for (now, state, way) in self.current().filter(|(now, _, way)| way.first.stack != now.stack) {
             let source = self.stacks.get(&way.first.stack);
-            let is_disposable = way.last_step.is_some() || snapshot(state.resource_type()).is_some();
+            let is_disposable = way.last_step.is_some() || snapshot(state.type_name()).is_some();
             if source.is_some_and(|source| is_disposable || source.listed().is_none()) {
                 continue;
             }
-            let has_place =
-                |stack: &&Returning| stack.earlier_type(&now.logical_id) == Some(state.resource_type());
+            let has_place = |stack: &&Returning| stack.earlier_type(now.address()) == Some(state.type_name());
             let is_listed = |stack: &Returning| {
                 stack
                     .listed()
@@ -386,13 +386,13 @@ impl<'p> Past<'p> {
         };
         let mut errors = Vec::new();
         for (_, state, way) in self.current().filter(|(.., way)| way.first.stack == *name) {
-            let id = &way.first.logical_id;
-            let type_name = state.resource_type();
+            let id = way.first.address();
+            let type_name = state.type_name();
             let was_retained = way.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
                 && replacement_policy(None, state, type_name).retains();
             let is_known = restoration.retained.contains_key(id)
-                || stack.record.pending_states().any(|(other, _)| other == id);
+                || stack.record.pending_resources().any(|(other, _)| other == id);
             if was_retained && !is_known && stack.earlier_type(id) == Some(type_name) {
                 let message = format!(
                     "`{}` was replaced and the earlier {type_name} was retained, but the history of that time does not name it",

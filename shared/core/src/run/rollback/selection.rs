@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::target::NamedStacks;
 use super::{Returning, refusal};
+use crate::address::ResourceAddress;
 use crate::assembly::glob::glob_matches;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
@@ -268,12 +269,12 @@ impl<'a> RollbackScope<'a> {
     pub fn missing_sources(
         &self,
         stacks: &BTreeMap<RecordKey, Returning>,
-    ) -> BTreeMap<RecordKey, Vec<String>> {
-        let mut missing = BTreeMap::<RecordKey, Vec<String>>::new();
+    ) -> BTreeMap<RecordKey, Vec<ResourceAddress>> {
+        let mut missing = BTreeMap::<RecordKey, Vec<ResourceAddress>>::new();
         for (key, stack) in stacks {
             for moved in stack.undone.iter().flat_map(|(_, stored)| &stored.entry.moves) {
                 let source = RecordKey::new(moved.from.stack.clone(), key.region.clone());
-                missing.entry(source).or_default().push(moved.from.logical_id.clone());
+                missing.entry(source).or_default().push(moved.from.address().to_string().into());
             }
         }
         missing.retain(|key, _| !stacks.contains_key(key) && self.is_as_then(key));

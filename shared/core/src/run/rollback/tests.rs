@@ -9,6 +9,7 @@ use super::resources::{Given, restorations};
 use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
+use crate::address::StackPath;
 use crate::plan::restoration::{Restoration, identity_of};
 use crate::revision::history::{self, Before, RunKind};
 use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
@@ -441,10 +442,10 @@ fn queue(name: &str) -> ResourceState {
 fn stack(name: &str, earlier: &[&str], now: &[(&str, &str)], undone: &[Value]) -> (RecordKey, Returning) {
     let mut record = Record::new(&key(name));
     for (id, physical) in now {
-        record.put_resource(id, queue(physical));
+        record.put_resource(&(*id).into(), queue(physical));
     }
     let resources: BTreeMap<_, _> = earlier.iter().map(|id| (id, json!({ "Type": QUEUE }))).collect();
-    let templates = [(String::new(), json!({ "Resources": resources }))].into();
+    let templates = [(StackPath::ROOT, json!({ "Resources": resources }))].into();
     let entry = |(at, stored): (i64, &Value)| {
         (entry_key(at, RunKind::Deploy, revision()), serde_json::from_value(stored.clone()).unwrap())
     };
@@ -522,6 +523,6 @@ fn entries_of_20285cab_do_not_name_what_a_replacement_has_retained() {
     let stacks = [stack("A", &["X"], &[("X", "second")], &[planned("replace", "X")])];
     let refusal = restoration(&stacks, &Given::new()).unwrap_err();
     assert!(refusal.hint_text().unwrap().contains("--adopt A:X=ID"), "{refusal}");
-    let given = [(key("A"), [("X".to_owned(), queue("first").physical_id().to_owned())].into())].into();
+    let given = [(key("A"), [("X".into(), queue("first").physical_id().into())].into())].into();
     assert!(restoration(&stacks, &given).unwrap().retained["X"].is_imported());
 }

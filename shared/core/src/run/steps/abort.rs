@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::begin::{Begun, retained};
 use super::finish::{Outcome, StackSummary};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Kind};
 use crate::name::RecordKey;
 use crate::provider::Open;
@@ -117,8 +118,8 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
 /// Returns the changes that remove nested stacks from the record if a run has begun them but created nothing in
 /// them. `open` are the calls with an unknown outcome, which may have created something.
 pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
-    let busy = |path: &str| open.iter().any(|open| tree::is_inside(&open.intent.logical_id, path));
-    tree::empty_unfinished(record, busy).into_iter().map(|logical_id| Change::Remove { logical_id }).collect()
+    let busy = |path: &ResourceAddress| open.iter().any(|open| open.intent.address.is_inside(path));
+    tree::empty_unfinished(record, busy).into_iter().map(|address| Change::Remove { address }).collect()
 }
 
 /// What the caller of [`close_unfinished`] has to do next.
@@ -147,7 +148,7 @@ pub fn close_unfinished(
     let mut exports_again = false;
     // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
     let is_as_before = !records.record.has_unfinished_moves()
-        && records.record.pending_states().next().is_none()
+        && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
@@ -269,12 +270,12 @@ mod tests {
             }),
         );
         if filled {
-            found.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "q"));
+            found.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "q"));
         }
         let mut records = records(found);
         let begun = Begun::new("e", &records, "id");
-        export_state::claim(&mut records.record, ["New"]);
-        export_state::withdraw(&mut records.record, ["Ours"]);
+        export_state::claim(&mut records.record, [&"New".into()]);
+        export_state::withdraw(&mut records.record, [&"Ours".into()]);
         (records, begun)
     }
 
@@ -315,7 +316,7 @@ mod tests {
 
     #[test]
     fn a_nested_stack_in_which_nothing_came_to_be_is_left() {
-        let nested = BTreeMap::from([("N".to_owned(), "arn:n".to_owned())]);
+        let nested = BTreeMap::from([("N".into(), "arn:n".to_owned())]);
         let mut record = Record::new(&key("P"));
         for (path, state) in tree::missing(&record, &nested) {
             record.put_resource(&path, state);
@@ -324,7 +325,7 @@ mod tests {
             intent: Intent {
                 id: "1".into(),
                 at: Timestamp::from_millis(0),
-                logical_id: logical_id.into(),
+                address: logical_id.into(),
                 part: String::new(),
                 operation: Operation::Create,
                 type_name: "AWS::SQS::Queue".into(),
@@ -343,7 +344,7 @@ mod tests {
             request_token: None,
             identifier: None,
         };
-        assert_eq!(remove_empty_nested(&record, &[]), [Change::Remove { logical_id: "N".into() }]);
+        assert_eq!(remove_empty_nested(&record, &[]), [Change::Remove { address: "N".into() }]);
         assert_eq!(remove_empty_nested(&record, &[open("N~Q")]), []);
         assert_eq!(remove_empty_nested(&record, &[open("Q")]).len(), 1);
     }

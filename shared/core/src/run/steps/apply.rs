@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
+use crate::name::{PhysicalId, ResourceType};
 use crate::plan::{Operation, Step};
 use crate::protocol::rollback::Undo;
 use crate::run::{Document, StackRef, document};
@@ -97,10 +98,10 @@ pub enum Work {
 /// What a step is to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedStep {
-    pub type_name: String,
+    pub type_name: ResourceType,
     pub operation: Work,
     /// The resource that the step is about, if it exists.
-    pub physical_id: Option<String>,
+    pub physical_id: Option<PhysicalId>,
 }
 
 impl From<&Step> for PlannedStep {
@@ -122,17 +123,8 @@ impl From<&Undo> for PlannedStep {
             | Undo::Return { replacement: state, .. } => (state, Work::Restore),
             Undo::Note { before, .. } => (before, Work::Note),
         };
-        Self {
-            type_name: state.resource_type().to_owned(),
-            operation,
-            physical_id: Some(state.physical_id().to_owned()),
-        }
+        Self { type_name: state.type_name().to_owned(), operation, physical_id: Some(state.id().to_owned()) }
     }
-}
-
-/// Returns the logical id in the id of a step. See [`Step::id`].
-pub fn logical_id(step: &str) -> &str {
-    step.split('#').next().unwrap_or(step)
 }
 
 impl From<Operation> for Work {

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
 use crate::input::options::is_default;
+use crate::name::ExportName;
 use crate::plan::Plan;
+use crate::references::extract::by_export;
 use crate::references::imports::Reads;
 use crate::run::document;
 use crate::run::documents::config::StackConfig;
@@ -27,7 +30,7 @@ pub struct Begun {
     /// The exports that an earlier run had begun to withdraw, by the path of each stack that was on record.
     /// The resources that they name may already be deleted, so a failure of this run does not restore these
     /// exports (requirement E26).
-    pub withdrawing: BTreeMap<String, Vec<String>>,
+    pub withdrawing: BTreeMap<StackPath, Vec<ExportName>>,
     /// Whether an earlier run has left work that this one finishes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovers: bool,
@@ -42,10 +45,10 @@ pub struct Begun {
     pub revision: Option<Digest>,
     /// What each stack had read from others before the run, by its path. A rollback restores it.
     #[serde(default)]
-    pub reads: BTreeMap<String, Reads>,
+    pub reads: BTreeMap<StackPath, Reads>,
     /// The ids of the resources with the policy `Retain`. Any other that a rollback finds with this policy is new.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub retained: BTreeSet<String>,
+    pub retained: BTreeSet<ResourceAddress>,
     /// When the run had locked all of its stacks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub at: Timestamp,
@@ -59,11 +62,11 @@ document!(Begun, "begun.json", execution);
 impl Begun {
     /// Describes the records that a run found. `stack_id` is for a stack that has no id on record.
     pub fn new(execution: &str, records: &StackRecords, stack_id: &str) -> Self {
-        let withdrawing = |record: &Record| record.withdrawing().keys().cloned().collect();
+        let withdrawing = |record: &Record| by_export(record.withdrawing()).into_keys().collect();
         Self {
             execution: execution.to_owned(),
             stack_id: stack_id_of(&records.record, stack_id),
-            version: records.stored("").map(Record::version),
+            version: records.stored(&StackPath::ROOT).map(Record::version),
             withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
             is_moving: records.record.has_unfinished_moves(),
@@ -80,21 +83,25 @@ impl Begun {
     }
 
     /// Returns the exports of the stack at `path` that an earlier run had withdrawn.
-    pub fn withdrawn(&self, path: &str) -> &[String] {
+    pub fn withdrawn(&self, path: &StackPath) -> &[ExportName] {
         self.withdrawing.get(path).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns the paths of the nested stacks that were on record.
-    pub fn nested(&self) -> impl Iterator<Item = &str> {
-        self.withdrawing.keys().map(String::as_str).filter(|path| !path.is_empty())
+    pub fn nested(&self) -> impl Iterator<Item = &StackPath> {
+        self.withdrawing.keys().filter(|path| !path.is_root())
     }
 
     /// Whether the run may call the handler of a custom resource in this stack. The plan says so, because the reports of steps
     /// can be lost.
     pub fn may_call_handlers(&self, plan: &Plan) -> bool {
-        let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.resource_type()));
+        let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.type_name()));
         self.recovers
-            || plan.steps().map(|step| step.type_name.as_str()).chain(earlier).any(schema::is_custom)
+            || plan
+                .steps()
+                .map(|step| &step.type_name)
+                .chain(earlier)
+                .any(|type_name| schema::is_custom(type_name))
     }
 
     /// Returns a text such as `8→9` if this run raises the record to the current version.
@@ -105,9 +112,9 @@ impl Begun {
 }
 
 /// Returns the ids of the resources with the deletion policy `Retain`.
-pub(crate) fn retained(record: &Record) -> BTreeSet<String> {
+pub(crate) fn retained(record: &Record) -> BTreeSet<ResourceAddress> {
     let states =
-        record.resources().filter(|(_, state)| state.deletion_policy() == Some(DeletionPolicy::Retain));
+        record.resource_states().filter(|(_, state)| state.deletion_policy() == Some(DeletionPolicy::Retain));
     states.map(|(id, _)| id.to_owned()).collect()
 }
 
@@ -119,7 +126,7 @@ pub fn stack_id_of(record: &Record, made: &str) -> String {
 /// Notes the first deploy of a stack that has resource states, but no stored record yet. Otherwise it would
 /// pass for a stack of another tool.
 pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
-    if records.stored("").is_none() && !records.record.is_empty() {
+    if records.stored(&StackPath::ROOT).is_none() && !records.record.is_empty() {
         note_deploy(&mut records.record, false, stack_id);
     }
 }
@@ -127,7 +134,7 @@ pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
 /// Notes the app and the expiry of a stack that was never deployed, so that a prune or the schedule finds what a first deploy leaves
 /// behind. Returns whether the records have to be saved. Later deploys change the app when they publish.
 pub fn note_first_ownership(records: &mut StackRecords, config: &StackConfig, stack_id: &str) -> bool {
-    let is_stored = records.stored("").is_some();
+    let is_stored = records.stored(&StackPath::ROOT).is_some();
     let record = &mut records.record;
     let is_new = record.deploy().map_or(!is_stored, |deploy| !deploy.deployed && deploy.revision.is_none());
     if !is_new {
@@ -176,14 +183,20 @@ mod tests {
     #[test]
     fn what_a_run_finds_is_noted() {
         let mut root = record_of(8, "P", json!({"withdrawing": {"X": 1}}));
-        root.put_resource("N", ResourceState::new(NESTED, "arn:n"));
+        root.put_resource(&"N".into(), ResourceState::new(NESTED, "arn:n"));
         let mut nested = producer("P~N", &["Y"]);
         crate::references::export_state::withdraw_all(&mut nested);
-        let stored = [(String::new(), root), ("N".to_owned(), nested)].into();
+        let stored = [(StackPath::ROOT, root), ("N".into(), nested)].into();
         let begun = Begun::new("e", &StackRecords::new(&key("P"), stored), "new");
         assert_eq!((begun.stack_id.as_str(), begun.version), ("new", Some(8)));
-        assert_eq!((begun.withdrawn(""), begun.withdrawn("N")), (&["X".into()][..], &["Y".into()][..]));
-        assert_eq!((begun.withdrawn("M").len(), begun.nested().collect::<Vec<_>>()), (0, vec!["N"]));
+        assert_eq!(
+            (begun.withdrawn(&StackPath::ROOT), begun.withdrawn(&"N".into())),
+            (&["X".into()][..], &["Y".into()][..])
+        );
+        assert_eq!(
+            (begun.withdrawn(&"M".into()).len(), begun.nested().collect::<Vec<_>>()),
+            (0, vec![&"N".into()])
+        );
         assert_eq!(begun.migrated().as_deref(), Some("8→9"));
         let new = Begun::new("e", &StackRecords::new(&key("P"), BTreeMap::new()), "new");
         assert_eq!((new.version, new.migrated(), new.nested().count()), (None, None, 0));
@@ -199,7 +212,7 @@ mod tests {
         {
             let mut record = Record::new(&key("P"));
             if filled {
-                record.put_resource("Q", queue());
+                record.put_resource(&"Q".into(), queue());
             }
             note_deploy(&mut record, stored, "id");
             note_deploy(&mut record, stored, "another");

@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::abort::UnfinishedState;
 use crate::error::{Code, Error, Kind, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::plan::{Plan, Step};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::export_state;
 use crate::references::exports::{Why, Withdrawal};
+use crate::references::extract::by_export;
 use crate::references::removed::RemovedResources;
 use crate::run::document;
 use crate::state::Record;
@@ -29,14 +30,14 @@ document!(HeldExportsWithdrawn, "released.json", execution);
 
 /// Returns the intent to take away held exports, for the handshake with other stacks. In this handshake, the
 /// stacks of the run count like all others.
-pub fn withdrawal_of_held(key: &RecordKey, held: &[String]) -> StackIntent {
+pub fn withdrawal_of_held(key: &RecordKey, held: &[ExportName]) -> StackIntent {
     withdrawal(key, held, &Why::NotExported, RemovedResources::default())
 }
 
 /// Returns the intent to take away the exports that name a resource, because its step turns out to replace it.
 pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
     let removed = RemovedResources::of_steps([step], record);
-    withdrawal(key, &step.exports, &Why::Names(step.logical_id.clone()), removed)
+    withdrawal(key, &step.exports, &Why::Names(step.address.clone()), removed)
 }
 
 /// Returns the resources that other stacks may hold, and that the clean-up of a plan is about to delete. `record` says which updates
@@ -53,16 +54,16 @@ pub fn all_deletes(plan: &Plan, record: &Record) -> RemovedResources {
 fn deletes_of(plan: &Plan, record: &Record, counts: fn(&Step) -> bool) -> RemovedResources {
     let is_waiting = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
-            record.pending_states().any(|(id, state)| id == step.logical_id && state.is_same_resource(old))
+            record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
         })
     };
     // A step may have taken the resource of a pending delete into use again.
-    let deletes = plan.deletes.iter().filter(|step| step.id == step.logical_id || is_waiting(step));
+    let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_waiting(step));
     let steps = plan.applies.iter().filter(is_waiting).chain(deletes);
     RemovedResources::of_steps(steps.filter(|step| counts(step)), record)
 }
 
-fn withdrawal(key: &RecordKey, names: &[String], why: &Why, removed: RemovedResources) -> StackIntent {
+fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, removed: RemovedResources) -> StackIntent {
     let lost: Vec<_> = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() }).collect();
     StackIntent {
         key: key.clone(),
@@ -74,17 +75,17 @@ fn withdrawal(key: &RecordKey, names: &[String], why: &Why, removed: RemovedReso
 }
 
 /// Withdraws held exports on record, before the scan for their consumers.
-pub fn withdraw_held(records: &mut StackRecords, held: &[String]) {
+pub fn withdraw_held(records: &mut StackRecords, held: &[ExportName]) {
     for (_, record) in records.own_mut() {
-        export_state::withdraw(record, held.iter().map(String::as_str));
+        export_state::withdraw(record, held.iter());
     }
 }
 
 /// Restores the withdrawn exports, because the scan has found a consumer or failed.
-pub fn take_back_held(records: &mut StackRecords, held: &[String]) {
+pub fn take_back_held(records: &mut StackRecords, held: &[ExportName]) {
     for (_, record) in records.own_mut() {
-        let others: Vec<String> =
-            record.withdrawing().keys().filter(|name| !held.contains(name)).cloned().collect();
+        let others: Vec<ExportName> =
+            by_export(record.withdrawing()).into_keys().filter(|name| !held.contains(name)).collect();
         export_state::take_back_except(record, &others);
     }
 }
@@ -106,14 +107,15 @@ pub fn after_failure(error: &Error) -> Result<UnfinishedState> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::address::StackPath;
     use crate::references::testing::{key, producer};
 
     #[test]
     fn held_exports_go_and_come_back() {
-        let stored = [(String::new(), producer("P", &["Held", "Kept"]))].into();
+        let stored = [(StackPath::ROOT, producer("P", &["Held", "Kept"]))].into();
         let mut records = StackRecords::new(&key("P"), stored);
         let before = records.record.clone();
-        let held = ["Held".to_owned()];
+        let held = ["Held".into()];
         withdraw_held(&mut records, &held);
         assert_eq!(records.record.export_names(), ["Kept"]);
         take_back_held(&mut records, &held);

@@ -4,7 +4,7 @@ use super::apply::{DoneStep, Work};
 use super::finish::{Outcome, StackSummary};
 use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
 use crate::error::{Code, Error, Result};
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::plan::{Operation, Plan};
 use crate::run::stack::BoundStack;
 use crate::state::Record;
@@ -14,7 +14,7 @@ use crate::state::stack_records::StackRecords;
 /// there was none to do. If not, held exports stay for the next run. Returns whether resources or exports are
 /// left that the template no longer has.
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
-    let held: &[String] = if cleaned { &[] } else { &plan.held };
+    let held: &[ExportName] = if cleaned { &[] } else { &plan.exports_kept_until_clean_up };
     let exports_left = record_outputs(records, plan, evaluation, held);
     // If a run that watches alarms fails, no stack is cleaned up, but one that has nothing to clean up is complete all the same.
     let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());
@@ -119,13 +119,13 @@ mod tests {
         for (cleaned, left_over, exports, imported, superseded, left) in table {
             let what = format!("{cleaned} {left_over}");
             let mut records = records(record("P", before.clone()));
-            withdraw(&mut records.record, ["X"]);
+            withdraw(&mut records.record, [&"X".into()]);
             let plan = plan(&["Held"], &["X"]);
             let found = evaluation(&["X"], &["New"], left_over);
             // The outputs were published before the commit.
             super::super::publish::publish(&mut records, &plan, &found);
             if cleaned {
-                withdraw(&mut records.record, ["Held"]);
+                withdraw(&mut records.record, [&"Held".into()]);
             }
             assert_eq!(commit(&mut records, &plan, &found, cleaned), left, "{what}");
             let mut names = records.record.export_names();
@@ -140,7 +140,7 @@ mod tests {
         Step {
             id: "Q".into(),
             stack: "P".into(),
-            logical_id: "Q".into(),
+            address: "Q".into(),
             phase: Phase::Apply,
             operation,
             type_name: "AWS::SQS::Queue".into(),
@@ -210,7 +210,7 @@ mod tests {
     fn a_destroy_that_left_something_is_no_success() {
         let mut record = record("P", json!({}));
         assert_eq!(check_destroyed(&key("P"), &record), Ok(()));
-        record.put_resource("Q", ResourceState::new("AWS::SQS::Queue", "q"));
+        record.put_resource(&"Q".into(), ResourceState::new("AWS::SQS::Queue", "q"));
         assert_eq!(check_destroyed(&key("P"), &record).unwrap_err().code(), Code::ProvisioningFailed);
     }
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::input::triggers::RollbackTriggers;
-use crate::name::{RecordKey, Region, StackName};
+use crate::name::{ExportName, RecordKey, Region, StackName};
 use crate::references::export_state::DroppedExports;
 use crate::references::exports::{Difference, Why};
 use crate::references::scan::{Consumer, Scan};
@@ -50,23 +51,23 @@ document!(Prepared, "prepared.json", execution);
 pub struct DroppedExport {
     pub stack: StackName,
     pub region: Region,
-    pub export: String,
+    pub export: ExportName,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreparedStack {
     /// The exports that stay until the clean-up, because other stacks of the run import them on record.
-    pub held: Vec<String>,
+    pub held: Vec<ExportName>,
     /// The exports that need not stay for their importers, because another stack of the run has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub taken_over: Vec<String>,
+    pub taken_over: Vec<ExportName>,
     pub warnings: Vec<String>,
     /// The ids of the resources to replace although they have not changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub recreate: Vec<String>,
+    pub recreate: Vec<ResourceAddress>,
     /// The exports that are retired, each with the stacks that import it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub retire: BTreeMap<String, Vec<String>>,
+    pub retire: BTreeMap<ExportName, Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<Bound>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -148,7 +149,7 @@ impl Prepared {
 pub struct ForeignExports {
     pub execution: String,
     /// The values as CloudFormation returns them, by the names of the exports.
-    pub exports: BTreeMap<String, String>,
+    pub exports: BTreeMap<ExportName, String>,
 }
 
 document!(ForeignExports, "cloudformation", execution);
@@ -162,7 +163,7 @@ impl ForeignExports {
 /// Returns the exports of a stack that have to stay until the clean-up. The template no longer has them, but
 /// other stacks of the run import them until they are deployed themselves. `found` are the consumers of what
 /// the stack takes away, and `inside` says whether this run deploys a consumer.
-pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) -> bool) -> Vec<String> {
+pub fn held(difference: &Difference, found: &Scan, inside: impl Fn(&Consumer) -> bool) -> Vec<ExportName> {
     let within = found.exports_within(inside);
     let gone = difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
     gone.filter(|gone| within.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
@@ -191,7 +192,7 @@ mod tests {
     fn what_is_prepared_is_read_back() {
         let held =
             PreparedStack { held: vec!["X".into()], warnings: vec!["w".into()], ..PreparedStack::default() };
-        let dropped: DroppedExports = [(key("P"), "X".to_owned())].into();
+        let dropped: DroppedExports = [(key("P"), "X".into())].into();
         let stacks: BTreeMap<_, _> = [(order::id(&key("P")), held.clone())].into();
         let prepared = Prepared::new("e", &dropped, stacks);
         assert_eq!(

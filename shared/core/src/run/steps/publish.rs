@@ -9,13 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use super::begin::stack_id_of;
+use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
 use crate::error::Result;
-use crate::name::RecordKey;
+use crate::name::{ExportName, RecordKey};
 use crate::plan::provenance::{Tracer, fingerprint};
 use crate::plan::restoration::{ResourceIdentities, resource_identities};
 use crate::plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
 use crate::references::exports::{self, Published};
+use crate::references::extract::by_export;
 use crate::references::imports::{Reads, Save, record_imports};
 use crate::references::{export_state, origins};
 use crate::revision::EncodedRevision;
@@ -23,7 +25,6 @@ use crate::run::stack::BoundStack;
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
 use crate::state::stack_records::StackRecords;
-use crate::state::tree::{ancestors, parts};
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
 use crate::template::{StackTree, ValueSources};
 use crate::timestamp::Timestamp;
@@ -32,13 +33,13 @@ use crate::timestamp::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Evaluation {
     /// The results for each stack that the template has, by its path.
-    pub stacks: BTreeMap<String, StackEvaluation>,
+    pub stacks: BTreeMap<StackPath, StackEvaluation>,
     /// Whether there are resources on record that the template no longer has, or pending deletes.
     pub left_over: bool,
     /// The ids of these resources, of the nested stacks around them, and of all that they were built on.
-    leftovers: BTreeSet<String>,
+    leftovers: BTreeSet<ResourceAddress>,
     /// The same for the snapshots that still show an earlier state of their sources, with the values that these had then.
-    captured: BTreeSet<String>,
+    captured: BTreeSet<ResourceAddress>,
     /// The fingerprints of the resources that the deploy has taken over, and that other stacks may hold from before.
     adopted: BTreeSet<String>,
     /// What becomes [`Deploy::left_over`].
@@ -64,16 +65,17 @@ pub struct StackEvaluation {
 impl Evaluation {
     /// Combines the results. `wanted` says whether the template has the resource with an id.
     pub fn new(
-        stacks: BTreeMap<String, StackEvaluation>,
+        stacks: BTreeMap<StackPath, StackEvaluation>,
         record: &Record,
-        wanted: impl Fn(&str) -> bool,
+        wanted: impl Fn(&ResourceAddress) -> bool,
     ) -> Self {
-        let left = record.resources().filter(|(id, _)| !wanted(id)).chain(record.pending_states());
-        let first = left.flat_map(|(id, state)| state.dependency_ids().chain([id])).map(str::to_owned);
+        let left = record.resource_states().filter(|(id, _)| !wanted(id)).chain(record.pending_resources());
+        let first = left.flat_map(|(id, state)| state.depends_on().chain([id])).cloned();
         let leftovers = with_sources(record, first);
-        let captured = with_sources(record, snapshots::outdated(record).map(str::to_owned));
-        let pending = record.pending_states().map(|(id, _)| Deploy::pending_id(id));
-        let unwanted = record.ids().filter(|id| !wanted(id)).map(str::to_owned).chain(pending).collect();
+        let captured = with_sources(record, snapshots::outdated(record).cloned());
+        let pending = record.pending_resources().map(|(id, _)| id.all_pending_deletes());
+        let unwanted =
+            record.addresses().filter(|id| !wanted(id)).cloned().chain(pending).map(String::from).collect();
         Self {
             stacks,
             left_over: !leftovers.is_empty(),
@@ -102,7 +104,7 @@ impl Evaluation {
         let known = ValueSources { resources: &Recorded(record), imports: &plan.imports };
         let mut stacks = BTreeMap::new();
         for (path, stack) in tree.stacks() {
-            let root = path.is_empty();
+            let root = path.is_root();
             let config = root.then_some(&bound.inputs.config);
             let deploy = Deploy {
                 stack_id: if root { stack_id_of(record, stack_id) } else { stack.pseudo.stack_id.clone() },
@@ -151,7 +153,7 @@ impl Evaluation {
         earlier: Option<&Digest>,
     ) -> Option<&EncodedRevision> {
         self.revision.as_ref().filter(|revision| {
-            let is_lost = earlier == Some(&revision.digest) && plan.kept.is_empty();
+            let is_lost = earlier == Some(&revision.digest) && plan.stored_templates.is_empty();
             is_lost || records.revision().as_ref() != Some(&revision.digest)
         })
     }
@@ -163,10 +165,13 @@ impl Evaluation {
 }
 
 /// Returns these ids, those of the nested stacks around them, and those of all that they were built on.
-fn with_sources(record: &Record, ids: impl IntoIterator<Item = String>) -> BTreeSet<String> {
-    let sources = |id: &String| {
-        let needs = record.view(id).into_iter().flat_map(ResourceState::dependency_ids);
-        needs.chain(ancestors(id)).map(str::to_owned).collect()
+fn with_sources(
+    record: &Record,
+    ids: impl IntoIterator<Item = ResourceAddress>,
+) -> BTreeSet<ResourceAddress> {
+    let sources = |address: &ResourceAddress| {
+        let needs = record.view(address).into_iter().flat_map(ResourceState::depends_on);
+        needs.cloned().chain(address.ancestors()).collect()
     };
     reachable(ids, sources).into_iter().collect()
 }
@@ -176,7 +181,7 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
     if evaluation.goes_back {
         retain_spared(&mut records.record, plan);
     }
-    record_outputs(records, plan, evaluation, &plan.held);
+    record_outputs(records, plan, evaluation, &plan.exports_kept_until_clean_up);
     record_reads(records, plan, evaluation, false);
     record_deploy(records, plan, evaluation, false);
 }
@@ -185,7 +190,7 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
 fn retain_spared(record: &mut Record, plan: &Plan) {
     for step in plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.lets_go()) {
         let Some(planned) = step.pending() else { continue };
-        if step.id == step.logical_id {
+        if step.id == step.address {
             let Some(mut state) = record.resource(&step.id) else { continue };
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             record.put_resource(&step.id, state);
@@ -201,7 +206,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
 
 /// Returns the exports of the stack and its nested stacks, as the records in S3 have them, by path. Stacks
 /// without exports are left out. When the result changes, the index has to be updated.
-pub fn importable(records: &StackRecords) -> BTreeMap<String, Map<String, Value>> {
+pub fn importable(records: &StackRecords) -> BTreeMap<StackPath, Map<String, Value>> {
     let all = records.all_stored().iter().map(|(path, record)| (path.clone(), record.importable()));
     all.filter(|(_, exports)| !exports.is_empty()).collect()
 }
@@ -213,13 +218,13 @@ pub(crate) fn record_outputs(
     records: &mut StackRecords,
     plan: &Plan,
     evaluation: &Evaluation,
-    held: &[String],
+    held: &[ExportName],
 ) -> bool {
     records.record.publish_arrivals();
     records.sync();
     // A nested stack that the template no longer has may still be there, but publishes nothing any more.
     let nothing = Published::default();
-    let keys: BTreeMap<String, RecordKey> =
+    let keys: BTreeMap<StackPath, RecordKey> =
         records.own().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
     let mut exposed =
         Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
@@ -227,20 +232,22 @@ pub(crate) fn record_outputs(
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
         // An export that a failed run has withdrawn returns as a retired one, if the plan keeps what it names.
-        let mut lost: Vec<String> = record.withdrawing().keys().cloned().collect();
+        let mut lost: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
         lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
         export_state::take_back_except(record, &lost);
         export_state::remember_old_values(record, published, &plan.untraced);
-        export_state::publish(record, published, held.iter().chain(plan.retired.keys()).map(String::as_str));
+        export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
         origins::update(record, &published.origins, &plan.inferred);
-        let retired =
-            plan.retired.iter().filter(|(name, _)| path.is_empty() || record.export(name).is_some());
+        let retired = plan.retired.iter().filter(|(name, _)| path.is_root() || record.export(name).is_some());
         let retired = retired.map(|(name, ids)| (name.clone(), ids.clone())).collect();
         record.set_retired(&retired);
         if let Some(key) = keys.get(path) {
             record.migrate(key);
         }
-        left |= record.importable().keys().any(|name| !published.export_names.contains(name));
+        left |= record
+            .importable()
+            .keys()
+            .any(|name| !published.export_names.contains(ExportName::borrowed(name)));
     }
     exposed.extend(Exposure::of(records.own().map(|(_, record)| record)).into_fingerprints(&records.record));
     exposed.extend(evaluation.adopted.iter().cloned());
@@ -258,16 +265,16 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
     let nothing = Reads::default();
     for (path, record) in records.own_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
-        let ids: BTreeSet<String> = record.ids().map(str::to_owned).collect();
+        let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_captured = !evaluation.captured.is_empty();
         let own = evaluation
             .leftovers
             .union(&evaluation.captured)
-            .map(|id| parts(id))
+            .map(|id| id.parts())
             .filter(|(at, _)| *at == path);
         // A nested stack may pass a value on to leftovers elsewhere in the tree, which the empty id stands for.
-        let elsewhere = (evaluation.left_over || has_captured).then_some("");
-        let leftovers = own.map(|(_, id)| id).chain(elsewhere).map(str::to_owned).collect();
+        let elsewhere = (evaluation.left_over || has_captured).then(|| ResourceAddress::detached().clone());
+        let leftovers = own.map(|(_, id)| ResourceAddress::from(id)).chain(elsewhere).collect();
         let save = match (complete, has_captured) {
             (true, false) => Save::Success { wanted: &ids },
             (true, true) => Save::Captured { users: &leftovers },
@@ -290,7 +297,7 @@ pub(crate) fn record_deploy(
     records.record.set_being_destroyed(false);
     for (path, record) in records.own_mut() {
         let before = record.deploy().unwrap_or_default();
-        let mut held_exports = record.export_names();
+        let mut held_exports: Vec<String> = record.exported_names().into_iter().map(String::from).collect();
         let Some(stack) = evaluation.stacks.get(path) else {
             // The template no longer has this nested stack, so all of its remaining exports are held.
             if held_exports != before.held_exports && record.deploy().is_some() {
@@ -298,16 +305,16 @@ pub(crate) fn record_deploy(
             }
             continue;
         };
-        held_exports.retain(|name| !stack.published.export_names.contains(name));
+        held_exports.retain(|name| !stack.published.export_names.contains(ExportName::borrowed(name)));
         // An unchanged stack is not written only because an earlier version of cdkd has not listed its resources.
         let lists_resources = plan.has_steps() || plan.publishes || !before.resources.is_empty();
         let mut resources = Map::new();
-        if path.is_empty() && lists_resources {
+        if path.is_root() && lists_resources {
             resources.extend(
                 evaluation
                     .resources
                     .iter()
-                    .map(|(id, fingerprint)| (id.clone(), fingerprint.as_str().into())),
+                    .map(|(id, fingerprint)| (id.to_string(), fingerprint.as_str().into())),
             );
         }
         record.set_deploy(&Deploy {
@@ -318,7 +325,7 @@ pub(crate) fn record_deploy(
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !deployed && before.has_accepted_changes,
             former_names: if deployed { Map::new() } else { before.former_names },
-            left_over: if path.is_empty() { evaluation.unwanted.clone() } else { Vec::new() },
+            left_over: if path.is_root() { evaluation.unwanted.clone() } else { Vec::new() },
             ..stack.deploy.clone()
         });
     }
@@ -346,26 +353,29 @@ pub(crate) mod testing {
         let stack = StackEvaluation {
             published: Published {
                 outputs: exports.iter().map(|name| ((*name).to_owned(), json!("new"))).collect(),
-                export_names: exports.iter().map(|name| (*name).to_owned()).collect(),
+                export_names: exports.iter().map(|name| (*name).into()).collect(),
                 ..Published::default()
             },
             reads: Reads { imports: imports.iter().map(|name| import(name)).collect(), ..Reads::default() },
             deploy: Deploy { stack_id: "id".into(), ..Deploy::default() },
         };
-        Evaluation { stacks: [(String::new(), stack)].into(), left_over, ..Evaluation::default() }
+        Evaluation { stacks: [(StackPath::ROOT, stack)].into(), left_over, ..Evaluation::default() }
     }
 
     pub fn plan(held: &[&str], replaced: &[&str]) -> Plan {
-        let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let untraced = replaced.iter().map(|name| crate::references::dependents::UntracedValue {
-            export: (*name).to_owned(),
-            value: None,
-        });
-        Plan { held: owned(held), untraced: untraced.collect(), ..Plan::new(&key("P")) }
+        let owned = |names: &[&str]| names.iter().map(|name| (*name).into()).collect();
+        let untraced = replaced
+            .iter()
+            .map(|name| crate::references::dependents::UntracedValue { export: (*name).into(), value: None });
+        Plan {
+            exports_kept_until_clean_up: owned(held),
+            untraced: untraced.collect(),
+            ..Plan::new(&key("P"))
+        }
     }
 
     pub fn records(record: Record) -> StackRecords {
-        StackRecords::new(&key("P"), [(String::new(), record)].into())
+        StackRecords::new(&key("P"), [(StackPath::ROOT, record)].into())
     }
 
     pub fn imports(records: &StackRecords) -> String {
@@ -396,7 +406,8 @@ mod tests {
         for (before, now, held, replaced, importable, superseded) in table {
             let mut records = records(producer("P", before));
             // The intent has withdrawn the replaced exports before.
-            export_state::withdraw(&mut records.record, replaced.iter().copied());
+            let withdrawn: Vec<ExportName> = replaced.iter().copied().map(ExportName::from).collect();
+            export_state::withdraw(&mut records.record, &withdrawn);
             publish(&mut records, &plan(held, replaced), &evaluation(now, &[], false));
             let told = (json!(records.record.importable()), json!(records.record.superseded()));
             assert_eq!(told, (importable, superseded), "{before:?} {now:?} {held:?} {replaced:?}");
@@ -420,12 +431,13 @@ mod tests {
     #[test]
     fn a_nested_stack_that_the_template_lacks_publishes_nothing() {
         let mut root = record("P", json!({}));
-        root.put_resource("N", ResourceState::new(crate::state::tree::NESTED, "arn:n"));
-        let stored = [(String::new(), root), ("N".to_owned(), producer("P~N", &["Y"]))].into();
+        root.put_resource(&"N".into(), ResourceState::new(crate::state::tree::NESTED, "arn:n"));
+        let stored = [(StackPath::ROOT, root), ("N".into(), producer("P~N", &["Y"]))].into();
         let mut records = StackRecords::new(&key("P"), stored);
         assert_eq!(importable(&records).keys().collect::<Vec<_>>(), ["N"]);
         publish(&mut records, &plan(&[], &[]), &evaluation(&["X"], &[], true));
-        let exports: Vec<_> = records.own().map(|(path, record)| (path, record.export_names())).collect();
+        let exports: Vec<_> =
+            records.own().map(|(path, record)| (path.as_str(), record.export_names())).collect();
         assert_eq!(exports, [("", vec!["X".to_owned()]), ("N", vec![])]);
     }
 
@@ -434,12 +446,12 @@ mod tests {
         let queue = || ResourceState::new("AWS::SQS::Queue", "q");
         let of = |record: &Record| Evaluation::new(BTreeMap::new(), record, |id| id == "Kept").left_over;
         let mut record = record("P", json!({}));
-        record.put_resource("Kept", queue());
+        record.put_resource(&"Kept".into(), queue());
         assert!(!of(&record));
         let mut waiting = record.clone();
         waiting
             .add_pending_delete(&crate::state::PendingDelete { logical_id: "Kept".into(), state: queue() });
-        record.put_resource("Gone", queue());
+        record.put_resource(&"Gone".into(), queue());
         assert!(of(&waiting) && of(&record));
     }
 }

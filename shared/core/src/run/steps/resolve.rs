@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::prepare::PreparedStack;
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
-use crate::name::{Account, RecordKey, Region, StackName};
+use crate::name::{Account, ExportName, PhysicalId, RecordKey, Region, StackName};
 use crate::plan::leftovers::SparedLeftovers;
 use crate::plan::masked_responses::{self, RestoredResponses};
 use crate::plan::retained::RetainedResources;
@@ -30,7 +31,7 @@ use crate::run::retired_exports::without;
 use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::{StackRef, document};
 use crate::safeguard::Safeguard;
-use crate::state::tree::{NESTED, id, is_inside, key_of, parts};
+use crate::state::tree::NESTED;
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{
@@ -52,15 +53,16 @@ pub struct PlanDocument {
     pub region: Region,
     pub parameters: BoundParameters,
     /// The `AWS::StackId` of each nested stack, by its path.
-    pub nested: IndexMap<String, String>,
+    pub nested: IndexMap<StackPath, String>,
     pub applies: Vec<Step>,
     pub deletes: Vec<Step>,
     pub unchanged: usize,
     pub imports: Imported,
     pub lookups: LookupResults,
     pub publishes: bool,
-    pub kept: Vec<String>,
-    pub held: Vec<String>,
+    pub kept: Vec<StackPath>,
+    pub held: Vec<ExportName>,
+    /// [`Plan::exports_of_replaced`] and [`Plan::steps_replacing_held`] in one list.
     pub replaced: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untraced: Vec<UntracedValue>,
@@ -69,7 +71,7 @@ pub struct PlanDocument {
     #[serde(default, rename = "restoredResponses", skip_serializing_if = "BTreeMap::is_empty")]
     pub restored_responses: RestoredResponses,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub moved: Vec<String>,
+    pub moved: Vec<ResourceAddress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyPlan>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -88,7 +90,7 @@ pub struct PlanDocument {
     pub early_until: Option<Timestamp>,
     /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
     #[serde(default, rename = "deletedPaths", skip_serializing_if = "BTreeMap::is_empty")]
-    pub deleted_paths: BTreeMap<String, String>,
+    pub deleted_paths: BTreeMap<ResourceAddress, String>,
     pub counts: Counts,
     pub warnings: Vec<String>,
     /// The outputs and exports that a deploy will publish, by their names (requirement E3). They are null for a
@@ -113,6 +115,8 @@ impl PlanDocument {
     /// Creates the document of a plan. Only a deploy has `outputs`.
     pub fn new(execution: &str, plan: Plan, outputs: Option<IndexMap<String, PlannedOutput>>) -> Self {
         let counts = plan.counts();
+        let replaced_steps = plan.steps_replacing_held.iter().map(String::from);
+        let replaced = plan.exports_of_replaced.iter().map(String::from).chain(replaced_steps).collect();
         let RecordKey { stack, region } = plan.key;
         Self {
             execution: execution.to_owned(),
@@ -126,21 +130,21 @@ impl PlanDocument {
             imports: plan.imports,
             lookups: plan.lookups,
             publishes: plan.publishes,
-            kept: plan.kept,
-            held: plan.held,
-            replaced: plan.replaced,
+            kept: plan.stored_templates,
+            held: plan.exports_kept_until_clean_up,
+            replaced,
             untraced: plan.untraced,
             inferred: plan.inferred,
             restored_responses: plan.restored_responses,
             taken_back: plan.taken_back,
             spared_leftovers: plan.spared_leftovers,
-            moved: plan.moved,
+            moved: plan.moved_resources,
             proxy: plan.proxy,
             retired: plan.retired,
             follows_permissions: plan.follows_permissions,
             awaits_dependents: plan.awaits_dependents,
             offers: plan.offers,
-            early_until: plan.early_until,
+            early_until: plan.turn_started_at,
             deleted_paths: BTreeMap::new(),
             counts,
             warnings: plan.warnings,
@@ -153,11 +157,14 @@ impl PlanDocument {
     pub fn with_deleted_paths(mut self, stack: &UnplannedStack) -> Self {
         let mut paths = stack.deployed_paths();
         self.deleted_paths =
-            self.deletes.iter().filter_map(|step| paths.remove_entry(&step.logical_id)).collect();
+            self.deletes.iter().filter_map(|step| paths.remove_entry(&step.address)).collect();
         self
     }
 
     pub fn into_plan(self) -> Plan {
+        let (steps, exports): (Vec<String>, Vec<String>) =
+            self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
+
         Plan {
             key: RecordKey::new(self.stack, self.region),
             parameters: self.parameters,
@@ -169,21 +176,22 @@ impl PlanDocument {
             imports: self.imports,
             lookups: self.lookups,
             publishes: self.publishes,
-            kept: self.kept,
-            held: self.held,
-            replaced: self.replaced,
+            stored_templates: self.kept,
+            exports_kept_until_clean_up: self.held,
+            exports_of_replaced: exports.into_iter().map(ExportName::from).collect(),
+            steps_replacing_held: steps.into_iter().map(ResourceAddress::from).collect(),
             untraced: self.untraced,
             inferred: self.inferred,
             restored_responses: self.restored_responses,
             taken_back: self.taken_back,
             spared_leftovers: self.spared_leftovers,
-            moved: self.moved,
+            moved_resources: self.moved,
             proxy: self.proxy,
             retired: self.retired,
             follows_permissions: self.follows_permissions,
             awaits_dependents: self.awaits_dependents,
             offers: self.offers,
-            early_until: self.early_until,
+            turn_started_at: self.early_until,
             warnings: self.warnings,
         }
     }
@@ -227,7 +235,9 @@ impl Resolved {
             // `provision` may have to read attributes that only outputs use, and looks after the proxy stack.
             applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
             deletes: plan.deletes.len(),
-            held: !(plan.held.is_empty() && plan.replaced.is_empty())
+            held: !plan.exports_kept_until_clean_up.is_empty()
+                || !plan.exports_of_replaced.is_empty()
+                || !plan.steps_replacing_held.is_empty()
                 || plan.awaits_exports()
                 || plan.awaits_dependents
                 || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
@@ -245,19 +255,19 @@ pub struct FoundRecords {
     /// The record of the stack with the resource states of nested stacks, or `None` if it is not on record.
     pub root: Option<Record>,
     /// The records of nested stacks, by their paths.
-    pub nested: BTreeMap<String, Record>,
+    pub nested: BTreeMap<StackPath, Record>,
 }
 
 /// What a plan needs of the revision that is deployed. It is empty if no revision belongs to the record.
 #[derive(Clone, Debug, Default)]
 pub struct DeployedTemplates {
     /// The templates by their paths, without those that this version of cdkd cannot parse.
-    pub templates: BTreeMap<String, Template>,
+    pub templates: BTreeMap<StackPath, Template>,
     pub proxy: Option<ProxySettings>,
     /// The topics that are notified. They are not known of what an earlier version of cdkd has kept.
     pub notification_arns: Option<Vec<String>>,
     /// The paths of the templates that are the same in this run. There are none unless the revision is stored.
-    pub same: Vec<String>,
+    pub same: Vec<StackPath>,
     /// Whether the revision is a document of its own, which a rollback could deploy again.
     pub is_stored: bool,
 }
@@ -269,8 +279,9 @@ impl DeployedTemplates {
         let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
         let same = same.map(|(path, _)| path.to_owned()).collect();
         // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
-        let parse = |(path, template): (&String, &Value)| {
-            let parsed = Template::parse(template.to_string().as_bytes(), key_of(key, path).stack.as_str());
+        let parse = |(path, template): (&StackPath, &Value)| {
+            let parsed =
+                Template::parse(template.to_string().as_bytes(), path.record_key(key).stack.as_str());
             Some((path.clone(), parsed.ok()?))
         };
         let templates = revision.templates.iter().filter_map(parse).collect();
@@ -286,30 +297,30 @@ pub struct UnplannedStack {
     /// The record as the run found it, with the resource states of nested stacks. It is a new one if the
     /// stack is not on record.
     pub record: Record,
-    nested: BTreeMap<String, Record>,
+    nested: BTreeMap<StackPath, Record>,
     pub(crate) on_record: bool,
     pub(crate) deployed: DeployedTemplates,
     pub routing: Routing,
     /// The text from which the ids of new nested stacks are made.
     seed: String,
     /// What each template reads from other stacks, by its path. [`UnplannedStack::check`] returns it.
-    pub own_reads: IndexMap<String, Reads>,
+    pub own_reads: IndexMap<StackPath, Reads>,
     /// Whether the run may change the value of an export that stacks outside of it import.
     pub on_export_change: OnExportChange,
     /// What CloudFormation has created, if the run takes the stack over.
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack.
-    pub existing: IndexMap<String, String>,
+    pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The ids of the resources to replace although they have not changed.
-    pub recreate: Vec<String>,
+    pub recreate: Vec<ResourceAddress>,
     /// Whether the run is only to forget resources.
     pub only_forgets: bool,
     /// The exports to retire, or to keep retired, each with the stacks that import it.
-    pub retire: BTreeMap<String, Vec<String>>,
+    pub retire: BTreeMap<ExportName, Vec<String>>,
     /// When the run has locked its stacks.
     pub begun_at: Timestamp,
     /// The ids of the resources for which an earlier run has left calls without an outcome. Only a dry run has any.
-    pub open_calls: BTreeSet<String>,
+    pub open_calls: BTreeSet<ResourceAddress>,
     /// Whether `record` has attributes that are masked in the stored one, so that an apply has to heal that.
     pub has_healed_attributes: bool,
     /// Whether the stored record has a later expiry than `record`, because this run has extended it when it began.
@@ -383,14 +394,16 @@ impl UnplannedStack {
     /// Returns the stack with its nested stacks.
     pub(crate) fn tree(&self) -> Result<StackTree<'_>> {
         self.stack.tree(|path| {
-            if let Some(state) = self.record.resource(path).filter(|state| state.resource_type() == NESTED) {
-                return state.physical_id().to_owned();
+            if let Some(state) = self.record.resource(path).filter(|state| state.type_name() == NESTED) {
+                return state.id().to_string();
             }
-            if let Some(nested) = self.adopted.as_ref().and_then(|adopted| adopted.resources.get(path)) {
-                return nested.clone();
+            if let Some(nested) =
+                self.adopted.as_ref().and_then(|adopted| adopted.resources.get(path.as_str()))
+            {
+                return nested.to_string();
             }
             plan::new_stack_id(
-                &key_of(self.key(), path),
+                &path.record_key(self.key()),
                 &self.routing.account,
                 &self.stack.pseudo.stack_id,
                 &self.seed,
@@ -402,10 +415,10 @@ impl UnplannedStack {
     ///
     /// # Errors
     /// Returns the errors of [`StackTree::check`].
-    pub fn check(&self) -> Result<IndexMap<String, Reads>> {
+    pub fn check(&self) -> Result<IndexMap<StackPath, Reads>> {
         let tree = self.tree()?;
         tree.check(ValueSources::nothing())?;
-        let read = |(path, _): (&str, &template::OpenedStack<'_>)| {
+        let read = |(path, _): (&StackPath, &template::OpenedStack<'_>)| {
             Ok((path.to_owned(), tree.reads(path, ValueSources::nothing())?))
         };
         tree.stacks().map(read).collect()
@@ -422,39 +435,37 @@ impl UnplannedStack {
 
     /// Returns the paths of the nested stacks that the run will create. A nested stack does not count if a dead run has
     /// emptied it and left its record behind.
-    pub fn new_nested(&self) -> impl Iterator<Item = &str> {
-        self.own_reads
-            .keys()
-            .map(String::as_str)
-            .filter(|path| !path.is_empty() && self.record.resource(path).is_none())
-            .filter(|path| {
-                !self.nested.contains_key(*path) || self.record.ids().any(|id| is_inside(id, path))
-            })
+    pub fn new_nested(&self) -> impl Iterator<Item = &StackPath> {
+        self.own_reads.keys().filter(|path| !path.is_root() && self.record.resource(path).is_none()).filter(
+            |path| {
+                !self.nested.contains_key(*path)
+                    || self.record.addresses().any(|id| id.is_inside(&path.address()))
+            },
+        )
     }
 
     /// Returns the records by their paths. That of the root has the resource states of nested stacks.
-    pub(crate) fn records(&self) -> impl Iterator<Item = (&str, &Record)> {
-        std::iter::once(("", &self.record))
-            .chain(self.nested.iter().map(|(path, record)| (path.as_str(), record)))
+    pub(crate) fn records(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
+        std::iter::once((StackPath::root(), &self.record)).chain(self.nested.iter())
     }
 
     /// Returns the construct paths of the resources by their ids, as the templates of the last deploy have them.
-    pub fn deployed_paths(&self) -> BTreeMap<String, String> {
-        let of_template = |(path, template): (&String, &Template)| {
+    pub fn deployed_paths(&self) -> BTreeMap<ResourceAddress, String> {
+        let of_template = |(path, template): (&StackPath, &Template)| {
             let resources = template.resources.iter();
             let paths =
-                resources.filter_map(|(own, resource)| Some((id(path, own), path_in(&resource.metadata)?)));
+                resources.filter_map(|(own, resource)| Some((path.join(own), path_in(&resource.metadata)?)));
             paths.map(|(id, path)| (id, shortened(path).to_owned())).collect::<Vec<_>>()
         };
         self.deployed.templates.iter().flat_map(of_template).collect()
     }
 
     /// Returns the record at a path, if there is one.
-    fn own(&self, path: &str) -> Option<&Record> {
-        if path.is_empty() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
+    fn own(&self, path: &StackPath) -> Option<&Record> {
+        if path.is_root() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
     }
 
-    pub(crate) fn before(&self, path: &str) -> Option<Record> {
+    pub(crate) fn before(&self, path: &StackPath) -> Option<Record> {
         self.own(path).map(|own| without(before(own), self.retire.keys()))
     }
 
@@ -466,15 +477,15 @@ impl UnplannedStack {
     /// Returns the errors of [`StackTree::outputs`].
     pub fn names(&self) -> Result<Vec<ExportNames>> {
         let tree = self.tree()?;
-        let of = |path: &str, names: Vec<String>| ExportNames {
-            key: key_of(self.key(), path),
+        let of = |path: &StackPath, names: Vec<ExportName>| ExportNames {
+            key: path.record_key(self.key()),
             before: self.before(path),
             names,
         };
         let mut all = Vec::new();
         for (path, _) in tree.stacks() {
             let listing = outputs_without_values(&tree, path)?;
-            all.push(of(path, listing.export_names().map(str::to_owned).collect()));
+            all.push(of(path, listing.export_names().cloned().collect()));
         }
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
             all.push(of(path, Vec::new()));
@@ -519,7 +530,7 @@ impl UnplannedStack {
         }
         plan.imports = imported.clone();
         plan.restored_responses.clone_from(&self.restored_responses);
-        plan.kept.clone_from(&self.deployed.same);
+        plan.stored_templates.clone_from(&self.deployed.same);
         self.check_retired_imports(imported)?;
         plan.inferred = self.inferred_origins();
         self.keep_retired(&tree, &mut plan)?;
@@ -528,12 +539,13 @@ impl UnplannedStack {
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
         // Only a scan can tell that nobody needs an earlier value any more.
         let remembered = self.records().flat_map(|(_, record)| record.superseded());
-        plan.untraced = remembered.map(|(export, _)| UntracedValue { export, value: None }).collect();
+        plan.untraced =
+            remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
         let doomed = RemovedResources::of(plan.steps(), &self.record);
-        let new = |path: &str| Record::new(&key_of(self.key(), path));
+        let new = |path: &StackPath| Record::new(&path.record_key(self.key()));
         let mut parts = IndexMap::new();
         {
-            let retired = self.record.retired();
+            let retired = self.record.retired_exports();
             let foreseen = plan::PlannedResources::new(&self.record, &plan);
             let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
             for (path, stack) in tree.stacks() {
@@ -542,7 +554,7 @@ impl UnplannedStack {
                     foreseen.with_unknown_up_to(likelihood, || tree.outputs(path, known))
                 });
                 // A retired export that returns may have the same value, and name other resources.
-                certain.retain(|name| !retired.contains_key(name));
+                certain.retain(|name| !retired.contains_key(name.as_str()));
                 let of = |template: &Template| {
                     listing.references(&template.output_references(&stack.conditions)).within(path)
                 };
@@ -554,7 +566,7 @@ impl UnplannedStack {
                 let reads = self.own_reads.get(path);
                 let mut reads =
                     reads.map(|reads| imported.of(reads, self.routing.account.as_str())).unwrap_or_default();
-                if path.is_empty() {
+                if path.is_root() {
                     reads.depends_on = imported.unread(&self.stack.inputs.config.depends_on);
                 }
                 let before = self.before(path).unwrap_or_else(|| new(path));
@@ -572,11 +584,11 @@ impl UnplannedStack {
         // Only an apply confirms macros, so there has to be one even if no resource changes.
         let has_outdated_macros = self.stack.inputs.config.macro_check() == MacroCheck::AllValues
             && Expansion::any_is_outdated(&tree);
-        plan.publishes = !plan.moved.is_empty()
+        plan.publishes = !plan.moved_resources.is_empty()
             || has_outdated_macros
             || self.has_healed_attributes
             || self.has_extended_expiry
-            || plan.retired != self.record.retired()
+            || plan.retired != self.record.retired_exports()
             || parts.iter().any(|(path, part)| match self.own(path) {
                 Some(own) => part.listing.differs(&without(own.clone(), self.retire.keys())),
                 None => part.listing.differs(&new(path)),
@@ -593,7 +605,7 @@ impl UnplannedStack {
             parts.values_mut().for_each(|part| part.difference.refuse_changes());
         }
         let mut planned = Planned::new(plan, parts, &self.record);
-        self.plan_proxy(&tree.stack("")?.template, &mut planned)?;
+        self.plan_proxy(&tree.stack(&StackPath::ROOT)?.template, &mut planned)?;
         Ok(planned)
     }
 
@@ -611,7 +623,7 @@ impl UnplannedStack {
     /// Whether the stack needs no handshake with others. Then its imports are already on record, none of its
     /// exports changes, and no step can use an imported value.
     pub fn is_idle(&self, planned: &Planned) -> bool {
-        let known = |path: &str, part: &StackChanges| {
+        let known = |path: &StackPath, part: &StackChanges| {
             let recorded = self.own(path).and_then(|own| imports::Reads::of(own).ok()).unwrap_or_default();
             part.reads.imports.is_subset(&recorded.imports)
                 && part.reads.output_reads.is_subset(&recorded.output_reads)
@@ -629,10 +641,10 @@ impl UnplannedStack {
 
     /// Restores the responses that a scrub has masked. Those without a secret go into `record`, and the apply does the rest.
     pub fn restore_responses(&mut self) {
-        let ids: Vec<String> = self.record.ids().map(str::to_owned).collect();
+        let ids: Vec<ResourceAddress> = self.record.addresses().cloned().collect();
 
         for id in ids {
-            let template = self.deployed.templates.get(parts(&id).0);
+            let template = self.deployed.templates.get(&id.stack());
             let Some((response, healed)) = masked_responses::restore(&id, &self.record, template) else {
                 continue;
             };
@@ -647,9 +659,9 @@ impl UnplannedStack {
 }
 
 /// Finds the exports that one stack of a tree gives up and another one takes. They are not held until the clean-up.
-fn note_moving_exports(parts: &mut IndexMap<String, StackChanges>) {
-    let exported: BTreeSet<String> =
-        parts.values().flat_map(|part| part.listing.export_names()).map(str::to_owned).collect();
+fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
+    let exported: BTreeSet<ExportName> =
+        parts.values().flat_map(|part| part.listing.export_names()).cloned().collect();
     for gone in parts.values_mut().flat_map(|part| &mut part.difference.withdrawn) {
         if gone.why == Why::NotExported && exported.contains(&gone.name) {
             gone.why = Why::Moves;
@@ -694,7 +706,7 @@ pub struct ExportNames {
     pub key: RecordKey,
     /// The record before the run, if the stack was on record.
     pub before: Option<Record>,
-    pub names: Vec<String>,
+    pub names: Vec<ExportName>,
 }
 
 /// A plan, with its effects on the imports and exports of the stack and its nested stacks.
@@ -702,7 +714,7 @@ pub struct ExportNames {
 pub struct Planned {
     pub plan: Plan,
     /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
-    pub parts: IndexMap<String, StackChanges>,
+    pub parts: IndexMap<StackPath, StackChanges>,
     /// The resources that the plan deletes, and that other stacks may hold.
     pub removed: RemovedResources,
 }
@@ -747,7 +759,7 @@ impl StackChanges {
 }
 
 impl Planned {
-    pub fn new(plan: Plan, parts: IndexMap<String, StackChanges>, record: &Record) -> Self {
+    pub fn new(plan: Plan, parts: IndexMap<StackPath, StackChanges>, record: &Record) -> Self {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
         let removed = RemovedResources::exposed(plan.steps(), record)
             .named_by(&withdrawn)
@@ -767,8 +779,8 @@ impl Planned {
     /// Returns the exports that stacks of the tree give up, so that others of it may use the names
     /// (requirement E29).
     pub fn dropped(&self) -> DroppedExports {
-        let of = |(path, part): (&String, &StackChanges)| {
-            let key = key_of(&self.plan.key, path);
+        let of = |(path, part): (&StackPath, &StackChanges)| {
+            let key = path.record_key(&self.plan.key);
             let withdrawn = part.difference.withdrawn.iter();
             let gone = withdrawn.filter(|gone| matches!(gone.why, Why::NotExported | Why::Moves));
             gone.map(|gone| (key.clone(), gone.name.clone())).collect::<Vec<_>>()
@@ -786,7 +798,7 @@ impl Planned {
 
     /// Keeps exports on record until the clean-up if other stacks of the run still import them.
     pub fn hold(&mut self, prepared: PreparedStack) {
-        let held: BTreeSet<&String> = prepared.held.iter().collect();
+        let held: BTreeSet<&ExportName> = prepared.held.iter().collect();
         for part in self.parts.values_mut() {
             part.difference.withdrawn.retain(|withdrawal| !held.contains(&withdrawal.name));
             for gone in part
@@ -798,7 +810,7 @@ impl Planned {
                 gone.why = Why::Moves;
             }
         }
-        self.plan.held = prepared.held;
+        self.plan.exports_kept_until_clean_up = prepared.held;
         self.plan.follows_permissions = prepared.follows_permissions;
         self.plan.awaits_dependents = prepared.awaits_dependents;
         self.plan.offers = prepared.offers;
@@ -808,19 +820,19 @@ impl Planned {
     /// Returns the plan as a document, with the outputs that the deploy will publish.
     pub fn document(&self, execution: &str) -> PlanDocument {
         let entries = self.parts.iter().flat_map(|(path, part)| {
-            part.listing.entries.iter().map(move |(key, entry)| (id(path, key), entry))
+            part.listing.entries.iter().map(move |(key, entry)| (path.join(key), entry))
         });
         let outputs = entries.map(|(key, entry)| {
             let value = entry.value.preview();
             let output = entry.output.clone();
-            (key, PlannedOutput { value, output, export: entry.export })
+            (key.into(), PlannedOutput { value, output, export: entry.export })
         });
         PlanDocument::new(execution, self.plan.clone(), Some(outputs.collect()))
     }
 }
 
 /// Returns the keys that the stack at a path will publish. Their values are mostly unknown.
-pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &str) -> Result<OutputEntries> {
+pub(crate) fn outputs_without_values(tree: &StackTree<'_>, path: &StackPath) -> Result<OutputEntries> {
     Ok(exports::listing(&tree.outputs(path, ValueSources { resources: &Unknown, imports: &Unknown })?))
 }
 
@@ -838,17 +850,17 @@ fn text() -> Node {
 }
 
 impl Resources for Unknown {
-    fn reference(&self, _: &str) -> Node {
+    fn reference(&self, _: &ResourceAddress) -> Node {
         text()
     }
 
-    fn attribute(&self, _: &str, _: &str) -> Result<Node> {
+    fn attribute(&self, _: &ResourceAddress, _: &str) -> Result<Node> {
         Ok(Node::Unknown(unknown()))
     }
 }
 
 impl Imports for Unknown {
-    fn import(&self, _: &str) -> Result<Node> {
+    fn import(&self, _: &ExportName) -> Result<Node> {
         Ok(text())
     }
 
@@ -871,13 +883,16 @@ mod tests {
     #[test]
     fn what_the_next_steps_go_by() {
         let plan = || Plan::new(&key("P"));
-        let names = || vec!["X".to_owned()];
+        let names = || vec!["X".into()];
         assert_eq!(respond(&plan()), (Changes::Unchanged, false));
         assert_eq!(respond(&Plan { publishes: true, ..plan() }), (Changes::Changes, false));
         // Deletes wait if stacks of the run still import a removed export, or hold the old value of a changed
         // one.
-        assert_eq!(respond(&Plan { held: names(), ..plan() }), (Changes::Unchanged, true));
-        assert_eq!(respond(&Plan { replaced: names(), ..plan() }), (Changes::Unchanged, true));
+        assert_eq!(
+            respond(&Plan { exports_kept_until_clean_up: names(), ..plan() }),
+            (Changes::Unchanged, true)
+        );
+        assert_eq!(respond(&Plan { exports_of_replaced: names(), ..plan() }), (Changes::Unchanged, true));
     }
 
     #[test]
@@ -886,7 +901,7 @@ mod tests {
         let difference = Difference { withdrawn: vec![gone("Held"), gone("Gone")], ..Difference::default() };
         let changes = StackChanges { difference, ..StackChanges::default() };
         let mut planned =
-            Planned::new(Plan::new(&key("P")), [(String::new(), changes)].into(), &Record::new(&key("P")));
+            Planned::new(Plan::new(&key("P")), [(StackPath::ROOT, changes)].into(), &Record::new(&key("P")));
         assert_eq!(planned.dropped().len(), 2);
         planned.hold(PreparedStack {
             held: vec!["Held".into()],
@@ -894,6 +909,6 @@ mod tests {
             ..PreparedStack::default()
         });
         assert_eq!(planned.difference().withdrawn_names(), ["Gone"]);
-        assert_eq!((planned.plan.held.len(), planned.plan.warnings.len()), (1, 1));
+        assert_eq!((planned.plan.exports_kept_until_clean_up.len(), planned.plan.warnings.len()), (1, 1));
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use crate::address::StackPath;
 use crate::assembly::glob::glob_matches;
 use crate::assets::collect::{Destination, collect};
 use crate::assets::images::collect_images;
@@ -17,7 +18,6 @@ use crate::name::{Account, RecordKey, Region};
 use crate::run::documents::assembly::AssemblyDocument;
 use crate::run::documents::assets::Assets;
 use crate::run::stack::BoundStack;
-use crate::state::tree::key_of;
 use crate::template::{StackTree, ValueSources};
 use crate::value::Node;
 
@@ -149,7 +149,7 @@ impl<'a> AssetStorages<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct RewrittenTemplates {
     /// The templates by their paths: that of the stack has the empty path, and those of nested stacks follow.
-    pub documents: Vec<(String, Vec<u8>)>,
+    pub documents: Vec<(StackPath, Vec<u8>)>,
     /// The redirections, which know the references that were left unchanged.
     pub redirections: AssetRedirections,
     /// Warnings about references that look like those to assets but stay as they are.
@@ -169,7 +169,7 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
         RewrittenTemplates { redirections: redirections.clone(), ..RewrittenTemplates::default() };
     let mut missing = Vec::new();
     for (path, template) in stack.inputs.documents() {
-        let name = key_of(&stack.inputs.key, path).stack;
+        let name = path.record_key(&stack.inputs.key).stack;
         let mut template: Value = serde_json::from_slice(template).map_err(|_| {
             Error::new(Code::InvalidTemplate, format!("the template of stack `{name}` is not JSON"))
         })?;
@@ -196,9 +196,9 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
 
 /// Returns the values that are constant for the deploy in the template at a path. Secrets are not among them,
 /// nor is what only the deploy will know, such as the id of the stack.
-fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &str) -> Result<Constants> {
+fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Result<Constants> {
     let pseudo = &stack.pseudo;
-    let name = key_of(&stack.inputs.key, path).stack.as_str().replace('~', "-");
+    let name = path.record_key(&stack.inputs.key).stack.flattened();
     let mut values: BTreeMap<String, String> = [
         ("AWS::AccountId", &pseudo.account),
         ("AWS::Region", &pseudo.region),
@@ -357,6 +357,7 @@ mod tests {
             "parameters": {"run": {"Hidden": secret}, "manifest": {}}, "templates": {"digests": {}, "assetCount": 1},
         }))
         .unwrap();
+        let documents = documents.into_iter().map(|(path, body): (String, _)| (path.into(), body)).collect();
         let inputs = StackInputs::new(config, documents).unwrap();
         // The record has the value of `Qualifier`.
         assert!(inputs.needs_record());

@@ -75,7 +75,7 @@ pub fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
     let steps = |plan: &Plan| {
         let mut steps: Vec<_> = plan
             .steps()
-            .map(|step| json!([step.logical_id, step.operation, step.identifier]).to_string())
+            .map(|step| json!([step.address, step.operation, step.identifier]).to_string())
             .collect();
         steps.sort();
         (plan.key.to_string(), steps)

@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::address::StackPath;
 use crate::input::pending::PendingOutputs;
 use crate::name::Account;
 use crate::plan::show;
@@ -44,7 +45,7 @@ impl Stack {
         let account: Account = "123456789012".parse().unwrap();
         let config = json!({"stack": self.name, "region": "us-east-1", "parameters": {"run": {}, "manifest": {}}, "tags": {},
             "terminationProtection": self.is_protected, "notificationArns": [], "templates": {"digests": {}, "assetCount": 0}});
-        let documents = [(String::new(), self.template.to_string().into_bytes())].into();
+        let documents = [(StackPath::ROOT, self.template.to_string().into_bytes())].into();
         let inputs = StackInputs::new(StackConfig::deserialize(config).unwrap(), documents).unwrap();
         let key = inputs.key.clone();
         let parameters = inputs.bind(&Record::new(&inputs.key)).unwrap();
@@ -54,7 +55,7 @@ impl Stack {
         let mut stack = UnplannedStack::new(
             bound,
             found,
-            DeployedTemplates { same: vec![String::new()], ..DeployedTemplates::default() },
+            DeployedTemplates { same: vec![StackPath::ROOT], ..DeployedTemplates::default() },
             &account,
             "run",
         );
@@ -84,7 +85,7 @@ impl Stack {
         state.set_properties(properties);
         state.set_provisioned_by(ProvisionedBy::CloudControl);
         let mut records = StackRecords::new(stack.key(), BTreeMap::new());
-        records.record.put_resource("Topic", state);
+        records.record.put_resource(&"Topic".into(), state);
         let evaluation = Evaluation::of(
             &planned.plan,
             &stack.stack,

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::STACK_PREFIX;
 use super::script::{Edit, Word, commands, edit_texts};
 use crate::json::{self, listed};
+use crate::name::LogicalId;
 use crate::resource_types::facts;
 use crate::template::Resource;
 
@@ -22,10 +23,10 @@ const OWN_STACKS: &str = "arn:${AWS::Partition}:cloudformation:${AWS::Region}:${
 const CONFIGURATION: &str = "AWS::CloudFormation::";
 
 /// Lets all commands in a template name the single-resource stacks. Returns the logical ids of the resources that get such a stack.
-pub(super) fn prepare(resources: &mut IndexMap<String, Resource>, stack: &str) -> BTreeSet<String> {
+pub(super) fn prepare(resources: &mut IndexMap<LogicalId, Resource>, stack: &str) -> BTreeSet<LogicalId> {
     let launchers = launchers(resources);
     let mut holders = move_configurations(resources, &launchers);
-    let known: BTreeSet<String> = resources
+    let known: BTreeSet<LogicalId> = resources
         .iter()
         .filter(|(_, resource)| is_known_to_instances(resource))
         .map(|(id, _)| id.clone())
@@ -36,7 +37,7 @@ pub(super) fn prepare(resources: &mut IndexMap<String, Resource>, stack: &str) -
     holders.extend(known.iter().map(|id| (id.clone(), id.clone())));
     for (id, resource) in resources {
         let owner = holders.get(id).or_else(|| holders.get(launchers.get(id)?));
-        let redirection = Redirection { stack, holders: &holders, owner: owner.map(String::as_str) };
+        let redirection = Redirection { stack, holders: &holders, owner: owner.map(LogicalId::as_str) };
         for value in [&mut resource.properties, &mut resource.metadata] {
             edit_texts(value, &|script| redirection.edits(script));
             allow_own_stacks(value);
@@ -67,7 +68,7 @@ pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
 }
 
 /// Returns for each launch template the group or the instance that uses it, if there is only one.
-fn launchers(resources: &IndexMap<String, Resource>) -> BTreeMap<String, String> {
+fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, LogicalId> {
     let mut launchers = BTreeMap::new();
     for (template, _) in
         resources.iter().filter(|(_, resource)| facts(&resource.type_name).has_user_data_of_group)
@@ -87,9 +88,9 @@ fn launchers(resources: &IndexMap<String, Resource>) -> BTreeMap<String, String>
 /// Moves the configuration of a launch template to what it launches, because an instance needs no permission to read from its own
 /// stack. Returns the new places by the old ones.
 fn move_configurations(
-    resources: &mut IndexMap<String, Resource>,
-    launchers: &BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
+    resources: &mut IndexMap<LogicalId, Resource>,
+    launchers: &BTreeMap<LogicalId, LogicalId>,
+) -> BTreeMap<LogicalId, LogicalId> {
     let mut moved = BTreeMap::new();
     for (template, launcher) in launchers {
         let metadata = configuration(&resources[template]);
@@ -149,7 +150,7 @@ fn allow_own_stacks(value: &mut Value) {
 struct Redirection<'r> {
     stack: &'r str,
     /// For each logical id that a command may name, the resource in whose stack it finds what it needs.
-    holders: &'r BTreeMap<String, String>,
+    holders: &'r BTreeMap<LogicalId, LogicalId>,
     /// The holder of the resource itself. It is meant where a command names no logical id.
     owner: Option<&'r str>,
 }

@@ -12,7 +12,7 @@ use crate::template::cloudformation_only::{APPLICATION, TRANSFORM, needed_macro}
 
 /// Returns the name of the macro that a resource needs, among those that its template declares.
 pub fn needed_by<'t>(resource: &Value, template: &'t Value) -> Option<&'t str> {
-    let (_, prefix) = needed_macro(resource["Type"].as_str()?, &resource["Properties"])?;
+    let (_, prefix) = needed_macro(&resource["Type"].as_str()?.into(), &resource["Properties"])?;
     let mut declared = listed(&template[TRANSFORM]).iter().filter_map(Value::as_str);
     declared.find(|name| name.starts_with(prefix))
 }

@@ -69,7 +69,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
 /// Returns an attribute of a resource for `Fn::GetAtt` and `Fn::Sub`.
 pub(super) fn attribute(logical_id: &str, name: &str, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     check_resource_exists(logical_id, scope, at)?;
-    scope.resources.attribute(logical_id, name)
+    scope.resources.attribute(&logical_id.into(), name)
 }
 
 fn analyze<'t>(argument: &'t Value, analyzer: &mut Analyzer<'t>, at: &Path<'_>) {

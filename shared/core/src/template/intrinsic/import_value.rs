@@ -23,7 +23,7 @@ pub(in crate::template) static FUNCTION: Function = Function {
 };
 
 fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
-    scope.imports.import(&export_name(argument, scope, at)?)
+    scope.imports.import(&export_name(argument, scope, at)?.into())
 }
 
 /// Evaluates the name of the export.

@@ -32,7 +32,7 @@ pub(super) fn value_of(name: &str, scope: &Scope<'_>, at: &Path<'_>) -> Result<N
         return Ok(value);
     }
     check_resource_exists(name, scope, at)?;
-    Ok(scope.resources.reference(name))
+    Ok(scope.resources.reference(&name.into()))
 }
 
 /// Returns an error if the template does not have the resource or if its condition is false.

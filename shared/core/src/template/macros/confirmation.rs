@@ -12,6 +12,7 @@ use super::{
     BOOTSTRAP_VERSION, Expansion, KEPT, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, declared, hidden_text,
     name_of, plain,
 };
+use crate::address::StackPath;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::template::{Scope, StackTree, ValueSources, parse_document, partial};
 
@@ -57,7 +58,7 @@ impl Expansion {
     }
 
     /// Returns the requests that the templates of a stack keep, by the paths of these.
-    pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t str, Self> {
+    pub fn kept_in<'t>(tree: &'t StackTree<'_>) -> BTreeMap<&'t StackPath, Self> {
         let kept = tree.stacks().filter_map(|(path, stack)| {
             let request = stack.template.metadata[KEPT]["request"].as_str()?;
             Some((path, serde_json::from_str(request).ok()?))

@@ -26,9 +26,11 @@ use super::{
     BoundParameters, Lookups, ParameterSources, ParameterType, PseudoParameters, Resource, Template, bind,
     parse_document, partial,
 };
+use crate::address::flatten;
 use crate::digest::Digest;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::json::listed;
+use crate::name::LogicalId;
 use crate::resource_types;
 use crate::value::Node;
 
@@ -122,7 +124,10 @@ fn declarations(mut document: Document, stack: &str) -> Result<Template> {
     let parameters = document.shift_remove("Parameters").unwrap_or_else(|| json!({}));
     let mut template = Template::parse(json!({ "Parameters": parameters }).to_string().as_bytes(), stack)?;
     document.shift_remove("Rules");
-    template.resources.insert(String::new(), Resource { properties: document.into(), ..Resource::default() });
+    template.resources.insert(
+        LogicalId::unchecked("Document"),
+        Resource { properties: document.into(), ..Resource::default() },
+    );
     Ok(template)
 }
 
@@ -340,7 +345,7 @@ fn with_stack_name(document: Document, stack: &str) -> Document {
         }
     }
     // This is the name that a nested stack has in templates.
-    let name = json!(stack.replace('~', "-"));
+    let name = json!(flatten(stack));
     let mut after_extensions =
         declared(&document).filter_map(name_of).skip_while(|name| *name != LANGUAGE_EXTENSIONS);
     let is_everywhere = after_extensions.any(|name| !name.starts_with("AWS::"));

@@ -4,22 +4,23 @@
 use indexmap::IndexMap;
 
 use super::{StackTree, ValueSources};
+use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result, TemplateLocation};
-use crate::state::tree::{id, is_inside, parts};
+use crate::name::ExportName;
 use crate::template::{Imports, OutputRead, outputs, reads};
 use crate::value::Node;
 
 /// An output that a stack of a tree exports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Export {
-    path: String,
+    path: StackPath,
     output: String,
 }
 
 impl StackTree<'_> {
     /// Finds the names that the stacks of the tree export, if some of them are nested. They depend neither on
     /// resources nor on other stacks (requirement E30). [`StackTree::check`] reports errors in them.
-    pub(super) fn find_exports(&self) -> IndexMap<String, Export> {
+    pub(super) fn find_exports(&self) -> IndexMap<ExportName, Export> {
         let mut exports = IndexMap::new();
         if self.stacks.len() < 2 {
             return exports;
@@ -35,13 +36,13 @@ impl StackTree<'_> {
     }
 
     /// Returns the export of another stack of the tree than the one at `path` (requirement E40).
-    pub(super) fn export(&self, path: &str, name: &str) -> Option<&Export> {
+    pub(super) fn export(&self, path: &StackPath, name: &ExportName) -> Option<&Export> {
         self.exports.get(name).filter(|export| export.path != path)
     }
 
     /// Returns the dependencies that arise because one stack of the tree imports what another one exports. Both
     /// ends are in the innermost stack that contains the two, as if its template had a `DependsOn`.
-    pub(super) fn imports_within(&self) -> Result<Vec<(String, String)>> {
+    pub(super) fn imports_within(&self) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
         let mut found = Vec::new();
         if self.exports.is_empty() {
             return Ok(found);
@@ -52,14 +53,14 @@ impl StackTree<'_> {
             for (name, places) in &reads.exports {
                 let Some(export) = self.export(path, name) else { continue };
                 let around = innermost_common_stack(path, &export.path);
-                let exporters = match child_towards(around, &export.path) {
+                let exporters = match child_towards(&around, &export.path) {
                     Some(nested) => vec![nested],
                     None => self.resources_of(export)?,
                 };
                 for place in places {
-                    let importer = match (child_towards(around, path), &place.logical_id) {
+                    let importer = match (child_towards(&around, path), &place.logical_id) {
                         (Some(nested), _) => nested,
-                        (None, Some(logical_id)) => id(path, logical_id),
+                        (None, Some(logical_id)) => path.join(logical_id),
                         // An output is evaluated when everything is there.
                         (None, None) => continue,
                     };
@@ -71,11 +72,11 @@ impl StackTree<'_> {
     }
 
     /// Returns the ids of the resources to which an exported output refers.
-    fn resources_of(&self, export: &Export) -> Result<Vec<String>> {
+    fn resources_of(&self, export: &Export) -> Result<Vec<ResourceAddress>> {
         let stack = self.stack(&export.path)?;
         let references = stack.template.output_references(&stack.conditions);
         let ids = references.get(export.output.as_str()).into_iter().flatten();
-        Ok(ids.map(|logical_id| id(&export.path, logical_id)).collect())
+        Ok(ids.map(|logical_id| export.path.join(logical_id)).collect())
     }
 
     /// Evaluates an export that another stack of the tree imports.
@@ -99,30 +100,32 @@ impl StackTree<'_> {
 }
 
 /// Returns the path of the innermost stack that contains two others.
-fn innermost_common_stack<'p>(one: &'p str, other: &str) -> &'p str {
-    let contains = |path: &str| other == path || is_inside(other, path) || path.is_empty();
-    std::iter::successors(Some(one), |path| (!path.is_empty()).then(|| parts(path).0))
-        .find(|path| contains(path))
-        .unwrap_or_default()
+fn innermost_common_stack(one: &StackPath, other: &StackPath) -> StackPath {
+    let mut common = StackPath::ROOT;
+    for (own, others) in one.segments().zip(other.segments()) {
+        if own != others {
+            break;
+        }
+        common = common.child(&own);
+    }
+    common
 }
 
-/// Returns the id of the nested stack in the stack `around` that is or contains the one at `path`, or `None` if
-/// the two are the same.
-fn child_towards(around: &str, path: &str) -> Option<String> {
-    let rest = if around.is_empty() { path } else { path.strip_prefix(around)?.strip_prefix('~')? };
-    let next = rest.split('~').next().filter(|next| !next.is_empty())?;
-    Some(id(around, next))
+/// Returns the nested stack directly in `outer` that is or contains `inner`, or `None` if the two are the same.
+fn child_towards(outer: &StackPath, inner: &StackPath) -> Option<ResourceAddress> {
+    let next = inner.segments().nth(outer.depth())?;
+    Some(outer.join(&next))
 }
 
 /// The exports that one stack of the tree can import.
 pub(super) struct StackImports<'r, 't> {
     pub tree: &'r StackTree<'t>,
-    pub path: &'r str,
+    pub path: &'r StackPath,
     pub known: ValueSources<'r>,
 }
 
 impl Imports for StackImports<'_, '_> {
-    fn import(&self, export: &str) -> Result<Node> {
+    fn import(&self, export: &ExportName) -> Result<Node> {
         match self.tree.export(self.path, export) {
             Some(export) => self.tree.import(export, self.known),
             None => self.known.imports.import(export),
@@ -180,18 +183,24 @@ mod tests {
             let fixture = siblings(&expression);
             let tree = fixture.tree().unwrap();
             assert_eq!(tree.check(ValueSources::nothing()), Ok(()));
-            assert_eq!(tree.properties("B~R", ALL).unwrap().preview(), json!({"P": value}));
-            let reads = tree.reads("B", ValueSources::nothing()).unwrap();
+            assert_eq!(tree.properties(&"B~R".into(), ALL).unwrap().preview(), json!({"P": value}));
+            let reads = tree.reads(&"B".into(), ValueSources::nothing()).unwrap();
             assert_eq!(reads.exports.keys().collect::<Vec<_>>(), outside, "{expression}");
             assert_eq!(tree.dependencies().unwrap()["B"], needs, "{expression}");
         }
-        assert_eq!(innermost_common_stack("A~X~Y", "A~X"), "A~X");
-        assert_eq!(innermost_common_stack("A~X", "AB"), "");
+        assert_eq!(innermost_common_stack(&"A~X~Y".into(), &"A~X".into()), "A~X");
+        assert_eq!(innermost_common_stack(&"A~X".into(), &"AB".into()), "");
         assert_eq!(
-            (child_towards("", "A~X").as_deref(), child_towards("A", "A~X~Y").as_deref()),
+            (
+                child_towards(&StackPath::ROOT, &"A~X".into()).as_deref(),
+                child_towards(&"A".into(), &"A~X~Y".into()).as_deref()
+            ),
             (Some("A"), Some("A~X"))
         );
-        assert_eq!((child_towards("A", "A"), child_towards("", "")), (None, None));
+        assert_eq!(
+            (child_towards(&"A".into(), &"A".into()), child_towards(&StackPath::ROOT, &StackPath::ROOT)),
+            (None, None)
+        );
     }
 
     #[test]
@@ -205,7 +214,7 @@ mod tests {
             json!({"Resources": {"A": child(&json!({})), "B": child(&json!({}))}}),
             &json!({"A": other("a", "b"), "B": other("b", "a")}),
         );
-        let error = fixture.tree().unwrap().outputs("A", ALL).unwrap_err();
+        let error = fixture.tree().unwrap().outputs(&"A".into(), ALL).unwrap_err();
         assert_eq!(error.code(), Code::CircularDependency);
     }
 }

@@ -327,7 +327,7 @@ impl Stacks {
                     .borrow()
                     .resources
                     .get(&member.id)
-                    .map(|resource| resource.attribute(&member.id, attribute)),
+                    .map(|resource| resource.attribute(&member.id.as_str().into(), attribute)),
             };
             return found.ok_or_else(unresolved);
         }

@@ -361,8 +361,9 @@ impl<'a> PlannedStacks<'a> {
             Source::ValueOf(slot) => self.value(name, &stack.resources[slot].value),
             Source::Ref(slot) => self.staying(name, *slot).cloned().unwrap_or_else(|| NEW.to_owned()),
             Source::Arn(slot) => {
-                let arn =
-                    self.staying(name, *slot).map(|id| self.scene.before.resources[id].attribute(id, "Arn"));
+                let arn = self
+                    .staying(name, *slot)
+                    .map(|id| self.scene.before.resources[id].attribute(&id.as_str().into(), "Arn"));
                 arn.as_ref().and_then(|arn| arn.as_str()).unwrap_or(NEW).to_owned()
             }
             Source::Read(producer, number) => {

@@ -57,7 +57,7 @@ fn shows_delete(report: &Report, step: &Step, Deleted { id, entry, .. }: &Delete
         (old_type(step), entry.type_name.as_str()),
         (POLICY | ROLE, ROLE_POLICY) | (TOPIC_POLICY, TOPIC_PART)
     );
-    let revival = format!("`{}` gets", step.logical_id);
+    let revival = format!("`{}` gets", step.address);
     let is_revived = report.plan.warnings.iter().any(|warning| warning.starts_with(&revival));
     let is_updated = is_revived || matches!(step.operation, Operation::Update | Operation::Check);
 

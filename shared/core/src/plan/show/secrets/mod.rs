@@ -86,7 +86,7 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
         {
             let may_succeed = |new: &&Step| {
                 new.type_name == step.type_name
-                    && (new.operation == Operation::Create || new.logical_id == step.logical_id)
+                    && (new.operation == Operation::Create || new.address == step.address)
             };
             for successor in successors.iter().filter(may_succeed) {
                 found.compare(state.properties(), &successor.desired);
@@ -103,7 +103,9 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
         change_state(step, &|value| plaintexts.mask(value));
         plaintexts.mask(&mut step.desired);
         if let Some(identifier) = &mut step.identifier {
-            plaintexts.mask_text(identifier);
+            let mut text = identifier.to_string();
+            plaintexts.mask_text(&mut text);
+            *identifier = text.into();
         }
     }
     plaintexts
@@ -114,7 +116,7 @@ pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let found = of_step(step);
         if !found.is_empty() {
-            mask_resource(view, &step.logical_id, &found);
+            mask_resource(view, &step.address, &found);
             view.plaintexts.extend(&found.everywhere);
         }
     }

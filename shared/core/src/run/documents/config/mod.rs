@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use self::stored::{StoredStack, StoredTask};
 use super::saved_plan::SavedPlan;
+use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::{Claims, DeployInput, DestroyConditions};
 use crate::assets::table::AssetRedirections;
@@ -21,7 +22,7 @@ use crate::input::moves::MoveResources;
 use crate::input::options::{OnExportRemoval, Options, is_default};
 use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
-use crate::name::{LogicalId, RecordKey, Region, RoleArn, StackName};
+use crate::name::{LogicalId, PhysicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::Retained;
 use crate::plan::restoration::Restoration;
 use crate::references::edges::{Edge, EdgeKind};
@@ -30,7 +31,6 @@ use crate::run::plan::{Action, Guards, StackReason};
 use crate::run::queue::order;
 use crate::run::{Run, document};
 use crate::schedule::reachable;
-use crate::state::tree::key_of;
 use crate::state::{AppMembership, Record};
 use crate::template::Lookups;
 use crate::template::macros::MacroCheck;
@@ -153,7 +153,7 @@ pub struct StackConfig {
     /// What CloudFormation has created, if the run takes the stack over.
     pub adopted: Option<AdoptedStack>,
     /// The physical ids of existing resources that become part of the stack, by the ids of the resources.
-    pub existing: IndexMap<String, String>,
+    pub existing: IndexMap<ResourceAddress, PhysicalId>,
     /// The physical or logical ids of the [leftovers](crate::plan::leftovers) that the stack gives up.
     pub given_up: Vec<String>,
     /// The digest of the revision that the run [repeats](crate::run::redeploy), unless the stack comes from an app.
@@ -168,7 +168,7 @@ pub struct StackConfig {
     /// Only in a dry run: the name of the stage, if the input names nothing in it.
     pub unnamed_stage: Option<String>,
     /// The ids of the resources that the metadata of the assembly excludes from moves.
-    pub do_not_refactor: Vec<String>,
+    pub do_not_refactor: Vec<ResourceAddress>,
     /// The alarms to watch from now on. Without them, those on record stay.
     pub new_triggers: Option<RollbackTriggers>,
     /// What the input says about the expiry.
@@ -213,7 +213,7 @@ pub struct GivenParameters {
 pub struct Templates {
     /// The digests of the templates by their paths. That of the stack has the empty path, and those of nested
     /// stacks come after their parents'. [`Templates::key_of`] says where the templates are.
-    pub digests: IndexMap<String, Digest>,
+    pub digests: IndexMap<StackPath, Digest>,
     /// The redirections of the assets. There are none if the assets stay where the assembly says.
     #[serde(default, skip_serializing_if = "AssetRedirections::is_empty")]
     pub assets: AssetRedirections,
@@ -447,8 +447,9 @@ impl StackConfig {
         let keeps_owner = deploy.app.as_ref().map(|app| &app.name) == self.app.as_ref().map(|app| &app.name);
         let before = if keeps_owner { deploy.expiry() } else { None };
         let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return before };
-        let takes_over =
-            self.adopted.is_some() || !self.existing.is_empty() || record.arrivals().next().is_some();
+        let takes_over = self.adopted.is_some()
+            || !self.existing.is_empty()
+            || record.arrived_resources().next().is_some();
         lifetime.applied(before, record.is_new() && !takes_over, requested_at)
     }
 
@@ -463,13 +464,13 @@ impl StackConfig {
     pub fn set_templates(
         &mut self,
         run: &Run,
-        templates: impl IntoIterator<Item = (String, Vec<u8>)>,
+        templates: impl IntoIterator<Item = (StackPath, Vec<u8>)>,
     ) -> Vec<(String, Vec<u8>)> {
         let root = RecordKey::new(self.stack.clone(), self.region.clone());
         let mut placed = Vec::new();
         self.templates.digests.clear();
         for (path, template) in templates {
-            let key = self.templates.key_of(run, &key_of(&root, &path));
+            let key = self.templates.key_of(run, &path.record_key(&root));
             self.templates.digests.insert(path, Digest::of(&template));
             placed.push((key, template));
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{DeployTask, GivenParameters, ResourceRequests, StackConfig, Templates};
+use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::assembly::input::Claims;
 use crate::digest::Digest;
@@ -17,7 +18,7 @@ use crate::input::moves::MoveResources;
 use crate::input::options::{Approval, Options, is_default};
 use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
-use crate::name::{RecordKey, Region, RoleArn, StackName};
+use crate::name::{PhysicalId, RecordKey, Region, RoleArn, StackName};
 use crate::plan::restoration::Restoration;
 use crate::revision::history::RunKind;
 use crate::run::documents::saved_plan::{Basis, SavedPlan};
@@ -181,7 +182,7 @@ pub(super) struct StoredStack {
     templates: Templates,
     adopted: Option<AdoptedStack>,
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
-    existing: IndexMap<String, String>,
+    existing: IndexMap<ResourceAddress, PhysicalId>,
     #[serde(default, skip_serializing_if = "is_default")]
     given_up: Vec<String>,
     repeated_revision: Option<Digest>,
@@ -197,7 +198,7 @@ pub(super) struct StoredStack {
     #[serde(default, skip_serializing_if = "is_default")]
     stage: String,
     #[serde(default, skip_serializing_if = "is_default")]
-    do_not_refactor: Vec<String>,
+    do_not_refactor: Vec<ResourceAddress>,
     #[serde(default, rename = "tenure", skip_serializing_if = "is_default")]
     ownership: StoredOwnership,
 }

@@ -6,7 +6,7 @@ const GROUP: &str = "AWS::AutoScaling::AutoScalingGroup";
 const INSTANCE: &str = "AWS::EC2::Instance";
 const LAUNCH_TEMPLATE: &str = "AWS::EC2::LaunchTemplate";
 
-fn resources(document: &Value) -> IndexMap<String, Resource> {
+fn resources(document: &Value) -> IndexMap<LogicalId, Resource> {
     Template::parse(json!({ "Resources": document }).to_string().as_bytes(), "Web").unwrap().resources
 }
 
@@ -20,7 +20,7 @@ fn text(value: &Value) -> String {
     texts.take().replace("cdkd-resource-Web-Box", "BOX")
 }
 
-fn with_own_stack(found: &IndexMap<String, Resource>) -> Vec<&str> {
+fn with_own_stack(found: &IndexMap<LogicalId, Resource>) -> Vec<&str> {
     let needed = found.iter().filter(|(_, resource)| is_needed(&resource.type_name, &resource.properties));
     needed.map(|(id, _)| id.as_str()).collect()
 }
