@@ -157,7 +157,7 @@ async fn delete_left_over(
     let exports = &host.exports;
     let planned = Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)).await?;
     let plan = &planned.plan;
-    exports.withdraw_held(stack, &plan.exports_kept_until_clean_up).await?;
+    exports.withdraw_held(stack, &plan.coordination.exports_kept_until_clean_up).await?;
 
     let options = deploy_options(exports.session, config)?;
     let worked = Box::pin(engine.clean_up(&planned.tree()?, plan, &options)).await?;
@@ -179,7 +179,7 @@ async fn publish_proxy(
 
     // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
     if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
-        planned.plan.proxy = None;
+        planned.plan = planned.plan.without_proxy();
     }
 
     if let Some(proxy) = &planned.plan.proxy {

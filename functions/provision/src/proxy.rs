@@ -106,7 +106,7 @@ impl Exports<'_> {
         let records = self.records.lock().await;
         let published: Vec<&Record> = records.own().map(|(_, record)| record).collect();
         let change = |present: &Proxy| {
-            let mut later = plan.exports_kept_until_clean_up.clone();
+            let mut later = plan.coordination.exports_kept_until_clean_up.clone();
             let has = present.exports();
             later.extend(
                 proxy.arriving.iter().filter(|name| !cleans_up && !has.contains_key(name.as_str())).cloned(),

@@ -1,4 +1,4 @@
-//! Reads the stacks that a run takes over from CloudFormation, and writes them as a cloud assembly.
+//! Reads the stacks that a run takes over from CloudFormation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use cdkd_aws::Invocation;
 use cdkd_aws::references::cloudformation::stack_name;
 use cdkd_aws::tasks::{UNLIMITED, concurrently};
-use cdkd_core::assembly::description::{AdoptedStack, StackDescription, assembly, note_name_sources};
-use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::assembly::description::{AdoptedStack, StackDescription, note_name_sources};
+use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ReaderSearch, may_have_secret};
 use cdkd_core::references::proxy;
@@ -23,7 +23,7 @@ use cdkd_core::text::several;
 use cdkd_core::{Code, Error, Kind, Result};
 use serde_json::json;
 
-use crate::write_assembly;
+use crate::templates::Descriptions;
 
 /// The stacks that a run takes over.
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(crate) async fn read_stacks(
     run: &Run,
     input: &DeployInput,
     region: &Region,
-) -> Result<(Location, Adoption)> {
+) -> Result<(Descriptions, Adoption)> {
     let read = input.stacks.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
         let found = read_stack(invocation, &key).await?;
@@ -101,8 +101,7 @@ pub(crate) async fn read_stacks(
     if !run.dry_run || stacks.is_empty() {
         list_obstacles(std::mem::take(&mut adoption.obstacles))?;
     }
-    let files = assembly(&invocation.settings.account, &stacks);
-    Ok((write_assembly(invocation, run, "adopted/", files).await?, adoption))
+    Ok((stacks, adoption))
 }
 
 impl Adoption {

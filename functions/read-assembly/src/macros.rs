@@ -15,10 +15,9 @@ use cdkd_core::references::export_state::{DroppedExports, lock_of};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::Run;
+use cdkd_core::run::selection::InheritedParameters;
 use cdkd_core::template::{BoundParameters, Lookups, Reads};
 use cdkd_core::{Error, Result};
-
-use crate::former::InheritedParameters;
 
 /// How many stacks, and how many templates of each, are expanded at once. An account may ask CloudFormation only some times a second.
 const IN_FLIGHT: usize = 4;

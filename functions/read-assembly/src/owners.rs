@@ -11,7 +11,7 @@ use cdkd_core::name::{PhysicalId, RecordKey, ResourceType};
 use cdkd_core::plan::Recorded;
 use cdkd_core::plan::identity::kind_of;
 use cdkd_core::run::documents::adoption::how_to_undo;
-use cdkd_core::run::documents::config::StackConfig;
+use cdkd_core::run::selection::Records;
 use cdkd_core::schema::is_expanded;
 use cdkd_core::state::Record;
 use cdkd_core::template::Resources as _;
@@ -29,9 +29,7 @@ pub(crate) struct Wanted {
     pub physical_id: PhysicalId,
 }
 
-/// The records of the selected stacks with the resource states of their nested stacks, as far as they have any.
-pub(crate) type Records = Vec<(RecordKey, Option<Record>)>;
-
+/// Reads the records of the selected stacks, with the resource states of their nested stacks.
 pub(crate) async fn records(invocation: &Invocation, selection: &Selection) -> Result<Records> {
     let reads = selection.stacks.iter().map(SelectedStack::key).map(|key| async {
         let record = invocation.state.records().tree(&key, &[]).await?.merged();
@@ -68,27 +66,6 @@ pub(crate) async fn stacks_of_cloudformation(
         Error::new(Code::DeployedByCloudFormation, message).hint(hint).detail("stack", name.as_str())
     });
     Ok(errors.collect())
-}
-
-/// Refuses to take stacks from the apps that own them. The records have been read anyway, so the caller needs no plan to find out.
-pub(crate) fn check_apps_stay(stacks: &[StackConfig], records: &Records) -> Result<()> {
-    let mut taken = Vec::new();
-    for (key, record) in records {
-        let Some(owner) = record.as_ref().and_then(Record::deploy).and_then(|deploy| deploy.app) else {
-            continue;
-        };
-        let Some(stack) = stacks.iter().find(|stack| stack.key() == *key) else { continue };
-        if stack.app.as_ref().is_none_or(|app| app.name != owner.name) {
-            taken.push(key.stack.to_string());
-        }
-    }
-    if taken.is_empty() {
-        return Ok(());
-    }
-    let message =
-        format!("the deploy needs an approval, because it changes the owner of {}", taken.join(", "));
-    Err(Error::new(Code::ApprovalRequired, message)
-        .hint("read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`"))
 }
 
 /// Refuses existing resources that belong to another stack, of cdkd or of CloudFormation.

@@ -1,14 +1,12 @@
-//! Reads what the stacks of a rollback [go back to](cdkd_core::run::rollback), and writes it as a cloud assembly.
+//! Reads what the stacks of a rollback [go back to](cdkd_core::run::rollback).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::try_concurrently;
-use cdkd_core::assembly::description::assembly;
 use cdkd_core::assembly::forget::has_forgotten;
-use cdkd_core::assembly::input::{DeployInput, Location};
-use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::restoration::Restoration;
 use cdkd_core::revision::Revision;
@@ -23,52 +21,22 @@ use cdkd_core::run::rollback::resources::{Given, restorations};
 use cdkd_core::run::rollback::selection::{RollbackScope, cannot_go_back, check_named};
 use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
 use cdkd_core::run::rollback::{PREVIOUS, Returning, notice_of_lookups};
+use cdkd_core::run::selection::{Member, Members, Records, RollbackStacks};
 use cdkd_core::run::steps::watch::RollbackReport;
 use cdkd_core::state::Record;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, Error, Result};
 
-use crate::leaving::{self, LeavingStack};
-use crate::members::{Member, Members};
+use crate::IN_FLIGHT;
 use crate::owners::{self, Wanted};
-use crate::{IN_FLIGHT, write_assembly};
+use crate::templates::Descriptions;
 
-/// What a rollback needs besides its assembly.
+/// What a rollback needs besides the templates.
 pub(crate) struct Rollback {
     pub point: RollbackPoint,
     /// The names of the stacks that runs have changed since.
     pub names: Vec<String>,
-    /// The stacks that did not exist at that rollback point.
-    newer: Vec<(RecordKey, Record)>,
-    restorations: BTreeMap<RecordKey, Restoration>,
-    /// The dependencies from before the run, if the stacks go back there. They win over the `order` of the run.
-    earlier_order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
-    order: BTreeMap<RecordKey, BTreeSet<RecordKey>>,
-    notices: Vec<String>,
-    warnings: Vec<String>,
-}
-
-impl Rollback {
-    /// Gives the stacks the order and the resources that they had, and adds those to destroy.
-    pub fn complete(
-        self,
-        invocation: &Invocation,
-        selection: &mut Selection,
-        members: &mut Members,
-    ) -> Result<()> {
-        selection.notices.extend(self.notices);
-        selection.warnings.extend(self.warnings);
-        selection.order(&self.earlier_order)?;
-        selection.order(&self.order)?;
-        let others: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
-        let newer =
-            self.newer.into_iter().map(|(key, record)| LeavingStack { key, record, after: others.clone() });
-        leaving::add(invocation, selection, members, StackReason::Leaving, newer.collect())?;
-        for (key, restoration) in self.restorations {
-            members.entry(key).and_modify(|member| member.restoration = Some(restoration));
-        }
-        Ok(())
-    }
+    pub stacks: RollbackStacks,
 }
 
 /// Returns the notice of a run that only [reports](RollbackReport) a rollback after an alarm, or fails with its error.
@@ -82,93 +50,111 @@ pub(crate) async fn report(invocation: &Invocation, run: &Run) -> Result<Option<
     }
 }
 
-/// Writes the earlier revisions of the stacks, and returns the place of the assembly.
+/// Returns the stacks as they were at the point that `rollback_to` names.
 pub(crate) async fn read_stacks(
     invocation: &Invocation,
-    run: &Run,
     input: &mut DeployInput,
     rollback_to: &str,
-) -> Result<(Location, Members, Rollback)> {
+) -> Result<(Descriptions, Members, Rollback)> {
     let log = invocation.state.log().await?;
     let named = NamedStacks::of(input);
     check_named(&log, &named)?;
+
+    // The log of deploys says which run is meant.
     let Target { attempts, point, undone_runs } =
         Box::pin(target(invocation, &log, input, rollback_to)).await?;
-    let (logged, found) = attempts.merged();
-    let is_last = rollback_to == PREVIOUS;
+    let (logged_run, summary) = attempts.merged();
     let scope = RollbackScope {
         log: &log,
-        run: &logged,
-        summary: &found,
+        run: &logged_run,
+        summary: &summary,
         point,
         attempts: attempts.points(),
-        is_last,
+        is_last: rollback_to == PREVIOUS,
         named,
         app: input.app_name.as_deref(),
     };
+
+    // The histories of the stacks say which of them have changed since.
     let (mut stacks, warnings) = Box::pin(select(invocation, &scope)).await?;
     scope.check_app(&stacks)?;
-    let changed = stacks.keys().map(|key| key.stack.to_string()).collect();
+    let names = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
-    let adopted: Given = stacks
-        .keys()
-        .map(|key| (key.clone(), input.existing.resources_for([key.stack.as_str(); 3])))
-        .collect();
-    let restorations = restorations(&stacks, &scope.point, &log, &adopted)?;
+
+    // Resources that were retained since come back, unless another stack has taken them over.
+    let mut given = Given::new();
+    for key in stacks.keys() {
+        given.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
+    }
+    let restorations = restorations(&stacks, &scope.point, &log, &given)?;
     Box::pin(check_owners(invocation, &stacks, &restorations)).await?;
 
-    let when = if scope.point.is_before { "before" } else { "after" };
-    let mut notices = vec![
-        format!("the stacks go back to how they were {when} the run `{}`", scope.point.run),
+    let mut rollback = RollbackStacks {
+        newer: Vec::new(),
+        restorations,
+        earlier_order: if scope.point.is_before { summary.earlier_order() } else { BTreeMap::new() },
+        order: attempts.last.1.order(),
+        notices: first_notices(&scope.point, undone_runs),
+        warnings,
+    };
+    let (descriptions, members) = describe(&scope, stacks, &mut rollback);
+    let point = scope.point;
+
+    // These are exactly the stacks to deploy, so the patterns of the input must not be applied again.
+    input.stacks.clear();
+    Ok((descriptions, members, Rollback { point, names, stacks: rollback }))
+}
+
+/// Returns what a rollback says about itself as a whole. `undone_runs` has a line for each run that it undoes.
+fn first_notices(point: &RollbackPoint, undone_runs: Vec<String>) -> Vec<String> {
+    let when = if point.is_before { "before" } else { "after" };
+
+    let mut notices = vec![format!("the stacks go back to how they were {when} the run `{}`", point.run)];
+    notices.extend(undone_runs);
+    notices.push(
         "resources that have been deleted since are created anew: deleted data does not return".to_owned(),
-    ];
-    notices.splice(1..1, undone_runs);
-    let mut descriptions = BTreeMap::new();
+    );
+    notices
+}
+
+/// Describes the stacks that existed at the rollback point. The others are added to `rollback` as stacks to destroy.
+fn describe(
+    scope: &RollbackScope<'_>,
+    stacks: BTreeMap<RecordKey, Returning>,
+    rollback: &mut RollbackStacks,
+) -> (Descriptions, Members) {
+    let mut descriptions = Descriptions::new();
     let mut members = Members::new();
-    let mut newer = Vec::new();
+
     for (key, Returning { record, revision, undone }) in stacks {
         let Some(revision) = revision else {
-            notices.push(format!("{key} did not exist then, and is destroyed"));
-            newer.push((key, record));
+            rollback.notices.push(format!("{key} did not exist then, and is destroyed"));
+            rollback.newer.push((key, record));
             continue;
         };
-        if record.is_new() {
-            notices.push(format!(
+
+        let comes_back = record.is_new();
+        if comes_back {
+            rollback.notices.push(format!(
                 "{key} has been removed since, and comes back: empty, but for what was retained or has moved"
             ));
         }
-        notices.extend(notice_of_lookups(&key, &revision));
+        rollback.notices.extend(notice_of_lookups(&key, &revision));
         descriptions.insert(key.clone(), revision.description());
-        let mut member = member(&scope, &key, &record, revision);
-        // No revision has the alarms and the expiry of a stack. The entry of the run that has removed it
-        // keeps them.
-        let left =
-            undone.into_iter().map(|(_, stored)| stored).find(|stored| stored.entry.revision.is_none());
-        if let Some(left) = left
-            && record.is_new()
+
+        // No revision has the alarms and the expiry of a stack. The entry of the run that has removed it keeps them.
+        let mut member = member(scope, &key, &record, revision);
+        if comes_back
+            && let Some((_, removal)) = undone.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
         {
-            member.rollback_triggers = left.rollback_triggers;
-            member.expires_at = left.expires_at.map(Timestamp::from_millis);
+            member.rollback_triggers = removal.rollback_triggers;
+            member.expires_at = removal.expires_at.map(Timestamp::from_millis);
         }
         members.insert(key, member);
     }
-    let location =
-        write_assembly(invocation, run, "deployed/", assembly(&invocation.settings.account, &descriptions))
-            .await?;
-    let rollback = Rollback {
-        earlier_order: if scope.point.is_before { found.earlier_order() } else { BTreeMap::new() },
-        point: scope.point,
-        names: changed,
-        newer,
-        restorations,
-        order: attempts.last.1.order(),
-        notices,
-        warnings,
-    };
-    // The new assembly has exactly the stacks to deploy, so the patterns must not be applied again.
-    input.stacks.clear();
-    Ok((location, members, rollback))
+
+    (descriptions, members)
 }
 
 /// What the input of a rollback means.
@@ -323,7 +309,7 @@ async fn check_owners(
     restorations: &BTreeMap<RecordKey, Restoration>,
 ) -> Result<()> {
     let gone = stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
-    let gone: owners::Records = gone.map(|(key, _)| (key.clone(), None)).collect();
+    let gone: Records = gone.map(|(key, _)| (key.clone(), None)).collect();
     Error::all(owners::stacks_of_cloudformation(invocation, &gone).await?)?;
     let mut wanted = Vec::new();
     for (key, restoration) in restorations {

@@ -19,14 +19,14 @@ use crate::IN_FLIGHT;
 /// An assembly in S3.
 pub(crate) struct StoredAssembly<'a> {
     invocation: &'a Invocation,
-    location: &'a Location,
+    location: Location,
     zip: Option<UploadedZip<'a>>,
     parts: Parts,
 }
 
 impl<'a> StoredAssembly<'a> {
-    pub async fn open(invocation: &'a Invocation, location: &'a Location) -> Result<Self> {
-        let mut source = Self { invocation, location, zip: None, parts: Parts::default() };
+    pub async fn open(invocation: &'a Invocation, location: &Location) -> Result<Self> {
+        let mut source = Self { invocation, location: location.clone(), zip: None, parts: Parts::default() };
         if let Location::Zip { bucket, key } = location {
             let zip = UploadedZip::find(invocation, bucket, key)
                 .await
@@ -108,11 +108,11 @@ impl<'a> StoredAssembly<'a> {
         let bucket = self.location.bucket();
         let place = self.location.key_of(path);
         let object = self.invocation.aws.store.get(bucket, &place).await;
-        Ok(object.map_err(|error| unreadable(self.location, error))?.map(|object| object.body))
+        Ok(object.map_err(|error| unreadable(&self.location, error))?.map(|object| object.body))
     }
 
     async fn is_nothing(&self) -> Result<bool> {
-        let Location::Prefix { bucket, prefix } = self.location else { return Ok(false) };
+        let Location::Prefix { bucket, prefix } = &self.location else { return Ok(false) };
         Ok(self.invocation.aws.store.list(bucket, prefix).await?.is_empty())
     }
 }

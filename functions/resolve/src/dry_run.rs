@@ -20,7 +20,6 @@ use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::{Code, Error, Result};
 
-use crate::predictions::predict;
 use crate::survey::Survey;
 use crate::{each, plans};
 
@@ -38,76 +37,44 @@ pub(crate) async fn deploy(
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let task = config.deploy()?;
     let view = View::ahead_of_run(invocation, run, task);
+    let documents = invocation.runs.documents(run);
+
+    // If planning fails, an earlier refusal goes first: a deploy would not have come as far as to make a plan.
     let plan = Box::pin(plans::deploy(invocation, &view, run, &config, stacks)).await;
-    // A deploy would not have come as far as to make a plan.
-    let mut plan = plan.or_else(|error| Error::all(task.refusals_as_errors()).and(Err(error)))?;
+    let plan = plan.or_else(|error| Error::all(task.refusals_as_errors()).and(Err(error)))?;
+
     let survey = Box::pin(Survey::take(invocation, &view, &plan, Timing::Ahead)).await?;
-    let mut verdict = Box::pin(survey.judge(invocation, &plan)).await;
-    for stack in &mut plan.stacks {
-        let prepared = verdict.stacks.remove(&id(stack.key())).unwrap_or_default();
-        stack.plan_mut().exports_kept_until_clean_up = prepared.held;
-        stack.plan_mut().warnings.extend(prepared.warnings);
-    }
-    verdict.refusals.extend(add_predictions(invocation, &mut plan).await);
-    let mut findings = Findings { notices: verdict.notices, ..Findings::default() };
-    let surveyed = invocation.runs.documents(run).read_if_written::<adoption::Survey>().await?;
-    findings.warnings.extend(surveyed.iter().flat_map(|survey| survey.warnings.iter().cloned()));
-    findings.warnings.extend(plan.left_alone.values().flatten().cloned());
-    let constructs = invocation.runs.documents(run).constructs().await?;
-    let hint = hint_for_all_consumers(&verdict.refusals);
-    for Refusal { stack, error } in verdict.refusals {
-        let mut cause = Cause::from(&constructs.locate(error));
-        findings.refusals.push(cause.clone());
-        // Hints name the flags of `cdkdctl deploy`, which the command that forgets resources does not have.
-        cause.hint.take_if(|_| config.action() == Action::Forget);
-        match plan.stacks.iter_mut().find(|own| Some(own.key()) == stack.as_ref()) {
-            Some(own) => own.plan_mut().warnings.push(refusal_in_words(&cause)),
-            None => findings.warnings.push(refusal_in_words(&cause)),
-        }
-    }
-    if hint.is_some()
-        && let Some(first) = findings.refusals.first_mut()
-    {
-        first.hint = hint;
-    }
-    findings.shown = plan.views(&survey.external_state());
+    let verdict = Box::pin(survey.judge(invocation, &plan)).await;
+    let adoption = documents.read_if_written::<adoption::Survey>().await?.unwrap_or_default();
+    let constructs = documents.constructs().await?;
+    let (plan, objections) = plan.with_verdict(verdict, &constructs);
+
+    let mut plan_id = None;
     if let Some(mut saved) = task.to_save.clone() {
-        let bases = plan.bases(&survey.external_state()).into_iter();
-        saved.stacks = bases.map(|(key, basis)| (id(&key), basis)).collect();
-        findings.plan_id = Some(save(invocation, &saved).await?);
+        let bases = plan.bases(&survey.external_state());
+        saved.stacks = bases.into_iter().map(|(key, basis)| (id(&key), basis)).collect();
+        plan_id = Some(save(invocation, &saved).await?);
     }
-    findings
-        .plans
-        .extend(plan.into_deployments().map(|deployment| deployment.planned.document(&run.execution)));
-    mask_earlier_secrets(&mut findings.plans);
+
+    let shown = plan.views(&survey.external_state());
+    let mut plans: Vec<PlanDocument> =
+        plan.into_deployments().map(|deployment| deployment.planned.document(&run.execution)).collect();
+    mask_earlier_secrets(&mut plans);
+
+    let findings = Findings {
+        plans,
+        shown,
+        warnings: [&adoption.warnings[..], &objections.warnings[..]].concat(),
+        notices: objections.notices,
+        refusals: objections.refusals,
+        plan_id,
+    };
     let response = findings.write(invocation, run, &config, None).await?;
+
     if task.options.fail {
         no_changes(&response.stacks, &run.document(TEXT), &response.result)?;
     }
     Ok(response)
-}
-
-/// Adds the warnings of the predictions to the plans, and returns what AWS will probably refuse.
-async fn add_predictions(invocation: &Invocation, plan: &mut RunPlan<'_>) -> Vec<Refusal> {
-    let predictions = predict(invocation, plan).await;
-
-    let mut refusals = Vec::new();
-    for (stack, prediction) in plan.stacks.iter_mut().zip(predictions) {
-        stack.plan_mut().warnings.extend(prediction.warnings);
-        for error in prediction.errors {
-            refusals.push(Refusal { stack: Some(stack.key().clone()), error });
-        }
-    }
-    refusals
-}
-
-/// Returns a hint that names the consumers of all stacks, if the first refusal is about consumers. A client reports only that one.
-fn hint_for_all_consumers(refusals: &[Refusal]) -> Option<String> {
-    let is_in_use = |error: &&Error| error.code() == Code::StackHasActiveImportsError;
-    let errors = refusals.iter().map(|refusal| &refusal.error);
-    errors.clone().next().filter(is_in_use)?;
-    let all = scan::together(errors.filter(is_in_use).cloned().collect()).err()?;
-    all.hint_text().map(str::to_owned)
 }
 
 /// Keeps a plan, and returns its id.
@@ -115,11 +82,6 @@ async fn save(invocation: &Invocation, plan: &SavedPlan) -> Result<String> {
     let (id, objects) = plan.objects();
     Error::collect(each(&objects, |(key, text)| invocation.runs.write_text(key, text.clone())).await)?;
     Ok(id)
-}
-
-fn refusal_in_words(Cause { message, hint, .. }: &Cause) -> String {
-    let hint = hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
-    format!("{}{message}{hint}", show::REFUSED)
 }
 
 /// Plans the deletes of all stacks.

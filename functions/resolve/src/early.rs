@@ -65,10 +65,10 @@ async fn plan_creates(
     let mut deployment =
         Box::pin(turn::plan(invocation, run, stack, config, &of_stack, &pending, &dropped)).await?;
     of_stack.enforce(&mut deployment)?;
-    let entry = StoredEntry::of(config, &deployment.stack, &deployment.planned.plan)?;
+    let entry = StoredEntry::of(config, &deployment.stack, deployment.planned.plan())?;
     start.narrow(&mut deployment);
-    let mut planned = deployment.planned;
-    planned.plan.offers = of_stack.offers;
+    let planned = deployment.planned.before_turn(of_stack);
+
     // The stack takes nothing away, so it does not matter which others count as part of the run.
     let deploy = DeployIntent { planned: &planned, config: config.deploy()?.stack(&stack.key())? };
     (_, *stack) =
@@ -77,5 +77,5 @@ async fn plan_creates(
     if let Some((entry_key, entry)) = &entry {
         invocation.state.revisions(&key).write_entry(entry_key, entry).await?;
     }
-    Ok(PlanDocument::new(&run.execution, planned.plan, None))
+    Ok(PlanDocument::new(&run.execution, planned.into_plan(), None))
 }

@@ -89,7 +89,7 @@ impl<'a> Participant<'a> {
     async fn write(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
         if let Some(DeployIntent { planned, config }) = self.deploy {
-            let nested = begin_nested(&planned.plan, &records.record);
+            let nested = begin_nested(planned.plan(), &records.record);
             self.session.change(&mut records, nested).await?;
             planned.write_intent(&mut records, &self.session.stack_id);
             if self.found.is_empty() {

@@ -159,7 +159,7 @@ async fn plans(invocation: &Invocation, view: &View<'_>, stacks: &[UnplannedStac
                 for (path, part) in &planned.parts {
                     planned_stacks.plan(&path.record_key(stack.key()), &part.listing);
                 }
-                plans.push(planned.plan);
+                plans.push(planned.into_plan());
             }
             Err(error) if error.kind() == Kind::Retryable => return Err(error),
             Err(_) => planned_stacks.fail(stack.key()),

@@ -8,7 +8,7 @@ use cdkd_aws::{Invocation, system};
 use cdkd_core::Error;
 use cdkd_core::plan::Operation;
 use cdkd_core::plan::diagnostics::{FixedName, check_properties, fixed_names};
-use cdkd_core::run::plan::{Deployment, RunPlan};
+use cdkd_core::run::plan::{Deployment, Prediction, RunPlan};
 
 use crate::each;
 
@@ -16,26 +16,24 @@ use crate::each;
 const MOST: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What AWS will probably say about one stack.
-pub(crate) struct Prediction {
-    pub errors: Vec<Error>,
-    pub warnings: Vec<String>,
-}
-
 /// Returns a prediction for each deployment of a plan, in their order.
 pub(crate) async fn predict(invocation: &Invocation, plan: &RunPlan<'_>) -> Vec<Prediction> {
     let deployments: Vec<&Deployment> = plan.deployments().collect();
 
     let mut predictions = Vec::new();
     for (position, deployment) in deployments.iter().enumerate() {
-        let properties = check_properties(&deployment.planned.plan);
+        let properties = check_properties(deployment.planned.plan());
         let mut errors = properties.errors;
 
         // A stack that CloudFormation has needs no other names, but an adoption.
         if !plan.config.deploy().is_ok_and(|task| task.is_of_cloudformation(deployment.stack.key())) {
             errors.extend(taken_names(invocation, deployment, &deployments[..position]).await);
         }
-        predictions.push(Prediction { errors, warnings: properties.warnings });
+        predictions.push(Prediction {
+            stack: deployment.stack.key().clone(),
+            errors,
+            warnings: properties.warnings,
+        });
     }
     predictions
 }
@@ -51,14 +49,14 @@ async fn taken_names(
         let mut deletes = earlier
             .iter()
             .filter(|other| other.stack.key().region == key.region)
-            .flat_map(|other| &other.planned.plan.deletes);
+            .flat_map(|other| &other.planned.plan().deletes);
         deletes.any(|step| {
             step.operation == Operation::Delete
                 && step.type_name == wanted.step.type_name
                 && step.identifier.as_ref() == Some(&wanted.identifier)
         })
     };
-    let mut names = fixed_names(&planned.plan, &stack.record, &invocation.settings.account);
+    let mut names = fixed_names(planned.plan(), &stack.record, &invocation.settings.account);
     names.retain(|wanted| !is_given_up(wanted));
     names.truncate(MOST);
     let cloud_control = &invocation.aws.cloud_control.of(&key.region);

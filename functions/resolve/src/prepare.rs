@@ -123,7 +123,7 @@ async fn add_moves_to_histories(invocation: &Invocation, plan: &RunPlan<'_>) -> 
     let mut entries = Vec::new();
     for Deployment { stack, planned } in plan.deployments() {
         if plan.moves.involve(stack.key()) {
-            let entry = StoredEntry::of(plan.config, stack, &planned.plan)?;
+            let entry = StoredEntry::of(plan.config, stack, planned.plan())?;
             let entry = entry.filter(|(key, _)| matches!(key.before, Before::Revision(_)));
             entries.extend(entry.map(|(key, entry)| (stack.key(), key, entry)));
         }
@@ -180,9 +180,7 @@ pub(crate) async fn destroy(
     let keys = stacks.iter().map(StackRef::key).collect::<Vec<RecordKey>>();
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let task = config.destroy()?;
-    if task.hand_over {
-        Error::collect(each(&keys, |key| check_handed_over(invocation, key)).await)?;
-    }
+
     let plan = Box::pin(plans::destroy(invocation, &config)).await?;
     survey::verdict(invocation, &View::new(invocation), &plan, Timing::BeforeHandshake).await?.check()?;
     let moves = plan.moves.decided;
@@ -212,13 +210,4 @@ pub(crate) async fn destroy(
     let count = Some(moves.len()).filter(|count| *count > 0);
     let run = documents.write(&Prepared { locks: documents.known_locks(), moves, ..prepared }).await?;
     Ok(PrepareResponse { moves: count, ..run.into() })
-}
-
-/// Refuses to hand a stack over that CloudFormation has not imported. Its consumers would be left without a producer.
-async fn check_handed_over(invocation: &Invocation, key: &RecordKey) -> Result<()> {
-    if invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await? {
-        return Ok(());
-    }
-    Err(Error::new(Code::CannotRelease, format!("CloudFormation has not imported {key}"))
-        .hint("`handOver` is a step of `cdkdctl release --alone`"))
 }

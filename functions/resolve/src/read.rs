@@ -18,6 +18,7 @@ use cdkd_core::run::redeploy::{check_is_deployed, check_is_expected};
 use cdkd_core::run::rewritten_parameters;
 use cdkd_core::run::steps::begin::{Begun, note_deploy};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, Planned, UnplannedStack};
+use cdkd_core::run::steps::turn::AccountFacts;
 use cdkd_core::run::{Run, StackRef};
 use cdkd_core::state::stack_id::placeholder_stack_id;
 use cdkd_core::state::{Change, Record};
@@ -131,19 +132,19 @@ pub(crate) async fn plan(
     stack: &UnplannedStack,
     imported: &Imported,
 ) -> Result<Planned> {
-    let mut planned = invocation
+    let planned = invocation
         .lookups
         .evaluate(&stack.key().region, &stack.stack.lookups, || stack.plan(imported))
         .await?;
 
-    // An item that was added to a list by hand, such as a policy of a role, may belong to another stack.
     let others = OtherStacks::new(invocation);
-    for step in planned.plan.applies.iter_mut().filter(|step| removes_accepted_items(step)) {
-        leave_to_others(step, others.listed().await?);
+    let mut facts = AccountFacts::default();
+    if planned.needs_resources_of_others() {
+        facts.resources_of_others = others.listed().await?;
     }
+    facts.retained = Box::pin(retained::to_take_back(invocation, stack, planned.plan())).await?;
 
-    Box::pin(retained::take_back(invocation, stack, &mut planned.plan)).await?;
-    Ok(planned)
+    Ok(planned.with_facts(facts))
 }
 
 /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.

@@ -5,7 +5,7 @@ use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
 use cdkd_core::plan::Plan;
 use cdkd_core::plan::restoration::{Earlier, Restoration};
-use cdkd_core::plan::retained::{is_on_record, retained_under};
+use cdkd_core::plan::retained::{RetainedResources, is_on_record, retained_under};
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::state::ResourceState;
@@ -28,23 +28,26 @@ async fn is_gone(invocation: &Invocation, key: &RecordKey, state: &ResourceState
     matches!(invocation.aws.cloud_control.of(&key.region).read(&type_name, &identifier).await, Ok(None))
 }
 
-/// Lets a plan take back what its stack has retained under the names that it needs. Only then is the history read.
-pub(crate) async fn take_back(
+/// Returns what a stack has retained under the names that its plan needs, as far as it still exists. The history is read only if
+/// the plan needs such a name.
+pub(crate) async fn to_take_back(
     invocation: &Invocation,
     stack: &UnplannedStack,
-    plan: &mut Plan,
-) -> Result<()> {
+    plan: &Plan,
+) -> Result<RetainedResources> {
+    let mut existing = RetainedResources::new();
     let names = plan.retained_names(&stack.record);
     if names.is_empty() {
-        return Ok(());
+        return Ok(existing);
     }
 
     let entries = invocation.state.revisions(stack.key()).read_entries().await?;
     let retained: Vec<_> = entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
-    for (id, state) in retained_under(&names, &retained) {
+
+    for (address, state) in retained_under(&names, &retained) {
         if !is_on_record(&stack.record, &state) && !is_gone(invocation, stack.key(), &state).await {
-            plan.take_back(&id, state);
+            existing.insert(address, state);
         }
     }
-    Ok(())
+    Ok(existing)
 }

@@ -9,7 +9,9 @@ use cdkd_aws::store::estate::RegionReferences;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::scan::Scan;
-use cdkd_core::run::plan::{DoomedResource, ExternalState, Paths, RunPlan, Timing, Verdict, judge};
+use cdkd_core::run::plan::{
+    DoomedResource, ExternalState, Paths, Prediction, RunPlan, Timing, Verdict, judge,
+};
 use cdkd_core::run::steps::rules::review_request;
 use cdkd_core::run::steps::watch::AlarmProblem;
 use cdkd_core::state::Record;
@@ -28,7 +30,8 @@ pub(crate) struct Survey<'v> {
     partners: BTreeMap<RecordKey, Record>,
     producers: Vec<(Record, Paths)>,
     in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
-    predicts_refusal: bool,
+    predictions: Vec<Prediction>,
+    not_imported: Vec<RecordKey>,
     alarm: Option<Result<AlarmProblem>>,
 }
 
@@ -52,6 +55,17 @@ impl<'v> Survey<'v> {
     ) -> Result<Self> {
         let required = plan.required_reads(timing);
         let mut survey = Self::default();
+
+        let cloudformation = &invocation.cloudformation;
+        let answers =
+            each(&required.handed_over, |key| cloudformation.has_resources(&key.region, key.stack.as_str()))
+                .await;
+        for (key, is_imported) in required.handed_over.iter().zip(Error::collect(answers)?) {
+            if !is_imported {
+                survey.not_imported.push(key.clone());
+            }
+        }
+
         if required.locks {
             survey.locks = view.locks().await?;
         }
@@ -62,20 +76,24 @@ impl<'v> Survey<'v> {
                 survey.regions.push(view.extracts_of(region).await?);
             }
         }
+
         for (key, exports) in required.proxied {
             let importers = lasting(invocation.cloudformation.importers(&key, exports).await)?;
             survey.importers.insert(key, importers);
         }
+
         for key in required.partners {
             let found = read::records_with(invocation, &key, Vec::new()).await?;
             survey.partners.extend(found.root.map(|record| (key, record)));
         }
+
         let producers = Vec::from_iter(required.producers);
         let found = each(&producers, |key| read::records_and_paths(invocation, key, Vec::new())).await;
         // If a producer cannot be read, the plan shows its ids as they are.
         for (records, paths) in found.into_iter().flatten() {
             survey.producers.extend(records.root.map(|record| (record, paths)));
         }
+
         let doomed = Vec::from_iter(required.doomed);
         let answers = each(&doomed, |(key, resources)| in_cloudformation(invocation, key, resources)).await;
         for ((key, _), answer) in doomed.iter().zip(answers) {
@@ -84,9 +102,9 @@ impl<'v> Survey<'v> {
                 survey.in_cloudformation.insert(key.clone(), resource);
             }
         }
+
         if required.predictions {
-            let predictions = predict(invocation, plan).await;
-            survey.predicts_refusal = predictions.iter().any(|prediction| !prediction.errors.is_empty());
+            survey.predictions = predict(invocation, plan).await;
         }
         if let Some(triggers) = &plan.guards.triggers {
             survey.alarm = lasting(alarms::first_problem(invocation, triggers, None).await)?.transpose();
@@ -102,7 +120,8 @@ impl<'v> Survey<'v> {
             partners: self.partners.clone(),
             producers: &self.producers,
             in_cloudformation: self.in_cloudformation.clone(),
-            predicts_refusal: self.predicts_refusal,
+            predictions: &self.predictions,
+            not_imported: &self.not_imported,
             alarm: self.alarm.clone(),
             review: None,
             now: settings::now(),

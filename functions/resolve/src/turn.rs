@@ -14,6 +14,7 @@ use cdkd_core::run::queue::order::id;
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
 use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::steps::stage::Staged;
+use cdkd_core::run::steps::turn::plan_destroy;
 use cdkd_core::run::{Document as _, Run, StackRef};
 use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
@@ -60,8 +61,7 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
     let Deployment { stack: unplanned, mut planned } = deployment;
     planned.note_arriving_exports(&dropped);
     dropped.extend(planned.dropped());
-    planned.plan.turn_started_at = prepared_stack.early.is_some().then(settings::now);
-    planned.hold(prepared_stack);
+    planned = planned.at_turn(prepared_stack, settings::now());
 
     // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
     let mut stack = stack.clone();
@@ -71,25 +71,14 @@ pub(crate) async fn deploy(invocation: &Invocation, run: &Run, stack: &StackRef)
         let handshake;
         (handshake, stack) =
             intent::run_handshake(invocation, run, &stack, intent, members, dropped, &staged).await?;
-
-        planned.plan.warnings.extend(handshake.warnings);
-        planned.plan.exports_of_replaced = handshake.replaced;
-        if let Some(untraced) = handshake.untraced {
-            planned.plan.untraced = untraced;
-        }
+        planned = planned.after_handshake(handshake);
     }
-
-    // If a resource turns out to be replaced, the old one has to stay until the other stacks of the run are deployed.
     if config.stacks().len() > 1 {
-        for step in &planned.plan.applies {
-            if step.may_be_held() {
-                planned.plan.steps_replacing_held.push(step.id.clone());
-            }
-        }
+        planned = planned.among_other_stacks();
     }
 
     // The entry has to be there before the first change, so that a rollback finds a run that was stopped.
-    let entry = StoredEntry::of(&config, &unplanned, &planned.plan)?;
+    let entry = StoredEntry::of(&config, &unplanned, planned.plan())?;
     let write_entry = async {
         let Some((key, entry)) = &entry else { return Ok(()) };
         invocation.state.revisions(unplanned.key()).write_entry(key, entry).await
@@ -179,11 +168,8 @@ pub(crate) async fn destroy(invocation: &Invocation, run: &Run, stack: &StackRef
         Box::pin(read::records(invocation, run, &key, None)),
     )?;
 
-    let record = found.root.unwrap_or_else(|| Record::new(&key));
-    let mut plan = plan::destroy(&key, &record, &config.destroy()?.retained())?;
-    plan::Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
-    plan.warnings.extend(prepared.of(&key).warnings);
-    plan.name_providers(&invocation.settings.routing(&key, Some(&config)));
+    let routing = invocation.settings.routing(&key, Some(&config));
+    let plan = plan_destroy(&key, found, &config, prepared.of(&key), &routing)?;
 
     write_plan_once(invocation, run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }

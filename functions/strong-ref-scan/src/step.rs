@@ -44,7 +44,7 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
         return Ok(());
     }
     check_holders(invocation, run, &plan).await?;
-    if plan.awaits_dependents {
+    if plan.coordination.awaits_dependents {
         check_readers(invocation, run, &key).await?;
         check_users(invocation, run, &plan).await?;
     }

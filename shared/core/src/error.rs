@@ -312,6 +312,8 @@ struct Inner {
     /// The errors that this one combines; empty for a single error. A combined error never contains another
     /// combined one.
     combined: Vec<Error>,
+    /// Whether the hint has a command that destroys the stacks in the detail `consumers`.
+    hint_destroys_consumers: bool,
 }
 
 /// The form of an error in the responses of functions and in documents.
@@ -378,6 +380,7 @@ impl Error {
             details: Map::new(),
             place: None,
             combined: Vec::new(),
+            hint_destroys_consumers: false,
         }))
     }
 
@@ -386,6 +389,17 @@ impl Error {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
+    }
+
+    /// Sets a hint with a command that destroys the consumers. If several such errors are combined, one command names them all.
+    #[must_use]
+    pub(crate) fn hint_to_destroy_consumers(mut self, hint: String) -> Self {
+        self.0.hint_destroys_consumers = true;
+        self.hint(hint)
+    }
+
+    pub(crate) fn advises_to_destroy_consumers(&self) -> bool {
+        self.0.hint_destroys_consumers
     }
 
     /// Sets a hint with the candidate that is spelled most like `wanted`. If none is similar, the hint stays.

@@ -11,7 +11,7 @@ use crate::Invocation;
 /// A zip whose directory has been read. A read fails with `RunDocumentChanged` if the object has changed (requirement U4).
 pub struct UploadedZip<'a> {
     invocation: &'a Invocation,
-    bucket: &'a str,
+    bucket: String,
     pub object: ZipObject,
     pub directory: ZipIndex,
     /// The end of the object, where the directory is. A small zip is all in it.
@@ -22,7 +22,7 @@ pub struct UploadedZip<'a> {
 
 impl<'a> UploadedZip<'a> {
     /// Opens the version that is there now. Returns `None` if there is none.
-    pub async fn find(invocation: &'a Invocation, bucket: &'a str, key: &str) -> Result<Option<Self>> {
+    pub async fn find(invocation: &'a Invocation, bucket: &str, key: &str) -> Result<Option<Self>> {
         let store = &invocation.aws.store;
         let found = match store.tail(bucket, key, TAIL).await? {
             Some(found) => Some(found),
@@ -34,7 +34,7 @@ impl<'a> UploadedZip<'a> {
             .map(Some)
     }
 
-    pub async fn open(invocation: &'a Invocation, bucket: &'a str, object: ZipObject) -> Result<Self> {
+    pub async fn open(invocation: &'a Invocation, bucket: &str, object: ZipObject) -> Result<Self> {
         let tail =
             range(invocation, bucket, &object, object.size.saturating_sub(TAIL), TAIL.min(object.size))
                 .await?;
@@ -43,7 +43,7 @@ impl<'a> UploadedZip<'a> {
 
     async fn with_tail(
         invocation: &'a Invocation,
-        bucket: &'a str,
+        bucket: &str,
         object: ZipObject,
         mut tail: Vec<u8>,
     ) -> Result<Self> {
@@ -53,7 +53,8 @@ impl<'a> UploadedZip<'a> {
             offset = place.offset;
             tail = range(invocation, bucket, &object, offset, place.len).await?;
         }
-        Ok(Self { invocation, bucket, directory: read_directory(&tail, object.size)?, object, tail, offset })
+        let directory = read_directory(&tail, object.size)?;
+        Ok(Self { invocation, bucket: bucket.to_owned(), object, directory, tail, offset })
     }
 
     /// Returns the content of a file, if the zip has it.
@@ -62,7 +63,7 @@ impl<'a> UploadedZip<'a> {
         let (offset, length) = self.directory.entry_range(entry);
         let bytes = match self.in_tail(offset, length) {
             Some(bytes) => Cow::Borrowed(bytes),
-            None => Cow::Owned(range(self.invocation, self.bucket, &self.object, offset, length).await?),
+            None => Cow::Owned(range(self.invocation, &self.bucket, &self.object, offset, length).await?),
         };
         inflate(entry, &bytes).map(Some)
     }

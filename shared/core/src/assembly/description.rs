@@ -1,4 +1,4 @@
-//! Writes stacks that exist as a cloud assembly, so that a run can take them over from CloudFormation, or deploy them again.
+//! Describes stacks that exist, so that a run can take them over from CloudFormation, or deploy them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,11 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::input::StackValues;
 use super::manifest::MAX_SCHEMA;
-use super::stack_policy;
+use super::{AssemblyReader, Request, SelectedStack, Selection, stack_policy};
 use crate::address::{ResourceAddress, StackPath, nested_name};
+use crate::error::Result;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{Account, ExportName, PhysicalId, RecordKey};
 use crate::resource_types::facts;
@@ -40,7 +42,7 @@ pub struct StackDescription {
     pub notification_arns: Vec<String>,
     /// The ARN of the role that has changed its resources, if it has one of its own.
     pub role: Option<String>,
-    /// When CloudFormation has last updated the stack, or 0 if it has only created it.
+    /// When CloudFormation has last updated the stack, or the epoch if it has only created it.
     pub last_update: Timestamp,
     /// The names of the outputs that CloudFormation shows.
     pub outputs: Vec<String>,
@@ -55,6 +57,19 @@ pub struct StackDescription {
 }
 
 impl StackDescription {
+    /// Returns the stack in the form of those that an app has.
+    pub(crate) fn into_selected(self, key: &RecordKey, account: &Account) -> Result<Vec<SelectedStack>> {
+        let request = Request {
+            stacks: Vec::new(),
+            exclusively: true,
+            region: key.region.clone(),
+            account: account.clone(),
+            parameters: StackValues::default(),
+            publish_only: false,
+        };
+        Ok(select(request, &BTreeMap::from([(key.clone(), self)]))?.stacks)
+    }
+
     /// Returns the resources of the stack and its nested stacks.
     pub fn adopted(&self) -> AdoptedStack {
         let mut adopted = AdoptedStack {
@@ -194,8 +209,14 @@ pub fn note_name_sources(
     }
 }
 
-/// Returns the files of a cloud assembly with these stacks.
-pub fn assembly(
+/// Selects among stacks that exist as among those of an app, and orders them by their references.
+pub fn select(request: Request, stacks: &BTreeMap<RecordKey, StackDescription>) -> Result<Selection> {
+    let files = assembly(&request.account, stacks);
+    AssemblyReader::read(request, |path| files.get(path).cloned())
+}
+
+/// Returns the files that a cloud assembly with these stacks would have. They are only held in memory.
+pub(crate) fn assembly(
     account: &Account,
     stacks: &BTreeMap<RecordKey, StackDescription>,
 ) -> BTreeMap<String, Vec<u8>> {

@@ -318,7 +318,7 @@ impl<'d> Deploy<'d> {
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
         // What was built on an early create that has failed since is made again for the second try.
         let is_made_again = step.operation == Operation::Create
-            && self.plan.turn_started_at.is_some()
+            && self.plan.coordination.turn_started_at.is_some()
             && !holds_data(&step.type_name);
         let is_planned = step.operation == Operation::Replace || step.may_replace || is_made_again;
         if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {

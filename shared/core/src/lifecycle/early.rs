@@ -107,7 +107,7 @@ impl Deploy<'_> {
 
     /// Whether a call is open that was made before the turn of the stack.
     pub(super) fn has_early_call(&self, address: &ResourceAddress) -> bool {
-        let Some(turn) = self.plan.turn_started_at else { return false };
+        let Some(turn) = self.plan.coordination.turn_started_at else { return false };
         let open = self.engine.open.borrow();
         open.iter().any(|open| open.intent.address == address && open.intent.at < turn)
     }

@@ -34,7 +34,8 @@ impl<'d> Offers<'d> {
     /// Finds the outputs that are wanted, and offers those that name no resource.
     pub async fn begin(deploy: &'d Deploy<'d>) -> Result<Self> {
         let offers = Self { deploy, waiting: RefCell::default() };
-        let Some(wanted) = deploy.plan.offers.as_ref().filter(|wanted| !wanted.is_empty()) else {
+        let Some(wanted) = deploy.plan.coordination.offers.as_ref().filter(|wanted| !wanted.is_empty())
+        else {
             return Ok(offers);
         };
         let root = deploy.tree.stack(&StackPath::ROOT)?;
@@ -79,7 +80,11 @@ impl<'d> Offers<'d> {
         let is_unfinished = |address: &ResourceAddress| {
             self.deploy.engine.resource(address).is_some_and(|state| state.is_unfinished())
         };
-        let needs = if self.deploy.plan.turn_started_at.is_some() { step.needs.clone() } else { Vec::new() };
+        let needs = if self.deploy.plan.coordination.turn_started_at.is_some() {
+            step.needs.clone()
+        } else {
+            Vec::new()
+        };
         reachable(needs, needs_of).into_iter().filter(is_unfinished)
     }
 

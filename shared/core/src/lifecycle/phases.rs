@@ -122,7 +122,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
         // An earlier stack of the run has changed IAM permissions, which take time to spread.
-        if plan.follows_permissions {
+        if plan.coordination.follows_permissions {
             self.permissions_changed.set(self.host.now());
         }
 
@@ -169,7 +169,8 @@ impl Engine<'_> {
 
     /// Rolls the stack back, unless later stacks may have built on it already. These have to undo their early creates first.
     async fn undo_or_wait(&self, plan: &Plan, options: &DeployOptions<'_>, error: Error) -> Result<Worked> {
-        let has_early_consumers = plan.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
+        let has_early_consumers =
+            plan.coordination.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
         if has_early_consumers {
             self.note_rollback(options, &error).await?;
             return Ok(Worked::AwaitsConsumers(error));

@@ -6,6 +6,7 @@ mod attributes;
 mod build;
 mod calls;
 pub mod companions;
+mod coordination;
 mod deletes;
 pub mod diagnostics;
 mod diff;
@@ -50,6 +51,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use adopt::{adopt, adopt_existing, check_adoption, check_id_of_policy, no_identifier};
 pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
+pub use coordination::Coordination;
 pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
 pub use diff::{
     changes_shared_list, comparable, complete_patch, depends_on_model, keep_items_of_others, kept_by_aws,
@@ -245,12 +247,6 @@ pub struct Plan {
     pub publishes: bool,
     /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
     pub stored_templates: Vec<StackPath>,
-    /// The exports that stay until the clean-up, because stacks that this run deploys later import them.
-    pub exports_kept_until_clean_up: Vec<ExportName>,
-    /// The exports through which other stacks of the run may hold a resource that is to be deleted, until they are deployed.
-    pub exports_of_replaced: Vec<ExportName>,
-    /// The steps that replace a resource which other stacks of the run may hold in another way.
-    pub steps_replacing_held: Vec<ResourceAddress>,
     /// The values of exports that stay on record when they change.
     pub untraced: Vec<UntracedValue>,
     /// Where the values on record seem to come from, if the record does not say.
@@ -265,14 +261,7 @@ pub struct Plan {
     /// The resources that the stack has retained, and that steps take back instead of creating them.
     pub taken_back: retained::RetainedResources,
     pub spared_leftovers: leftovers::SparedLeftovers,
-    /// Whether a stack before this one may just have changed permissions (requirement P25).
-    pub follows_permissions: bool,
-    /// Whether the deletes wait for the stacks that read from this one or depend on it (requirement G13).
-    pub awaits_dependents: bool,
-    /// If later stacks start early, the outputs and exports that they want as soon as possible (requirement P37).
-    pub offers: Option<BTreeSet<String>>,
-    /// If the stack has started early, when its turn has come.
-    pub turn_started_at: Option<Timestamp>,
+    pub coordination: Coordination,
     pub warnings: Vec<String>,
 }
 
@@ -291,9 +280,6 @@ impl Plan {
             lookups: LookupResults::default(),
             publishes: false,
             stored_templates: Vec::new(),
-            exports_kept_until_clean_up: Vec::new(),
-            exports_of_replaced: Vec::new(),
-            steps_replacing_held: Vec::new(),
             untraced: Vec::new(),
             inferred: Provenances::new(),
             restored_responses: BTreeMap::new(),
@@ -302,12 +288,15 @@ impl Plan {
             retired: RetiredExports::new(),
             taken_back: BTreeMap::new(),
             spared_leftovers: leftovers::SparedLeftovers::default(),
-            follows_permissions: false,
-            awaits_dependents: false,
-            offers: None,
-            turn_started_at: None,
+            coordination: Coordination::default(),
             warnings: Vec::new(),
         }
+    }
+
+    /// Returns the plan without what it does to the proxy stack.
+    #[must_use]
+    pub fn without_proxy(self) -> Self {
+        Self { proxy: None, ..self }
     }
 
     /// Returns the step with an id.

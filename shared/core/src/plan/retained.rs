@@ -100,7 +100,7 @@ impl Plan {
     }
 
     /// Lets the step with an id take a resource back, instead of creating one.
-    pub fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
+    pub(crate) fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
 
         let is_uncertain = naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))

@@ -366,6 +366,6 @@ impl Dependents {
              import. Or keep the resource, with a policy `Retain` or with `destroy --retain`. Or destroy them: {}",
             scan::destroy_commands(self.dependents.iter().map(|dependent| &dependent.consumer.key))
         );
-        Err(scan::refusal(producer, &scan, message).hint(hint).detail("chains", chains))
+        Err(scan::refusal(producer, &scan, message).hint_to_destroy_consumers(hint).detail("chains", chains))
     }
 }

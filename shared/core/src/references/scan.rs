@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::export_state::is_within;
 use super::exports::{Why, Withdrawal};
@@ -175,7 +175,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
 
     let Intent::Withdraw(withdrawals) = intent else {
         let message = format!("{producer} cannot be destroyed while others import from it: {imports}");
-        return Err(refusal(producer, scan, message).hint(ways_out(scan, intent)));
+        return Err(refusal(producer, scan, message).hint_to_destroy_consumers(ways_out(scan, intent)));
     };
 
     let is_imported = |gone: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == gone.name);
@@ -193,7 +193,7 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     }
 
     let message = format!("{producer} cannot remove what others import: {imports}{why}");
-    Err(refusal(producer, scan, message).hint(ways_out(scan, intent)))
+    Err(refusal(producer, scan, message).hint_to_destroy_consumers(ways_out(scan, intent)))
 }
 
 /// Returns the hint that says how to get rid of the consumers.
@@ -273,34 +273,43 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     if errors.len() < 2 {
         return errors.pop().map_or(Ok(()), Err);
     }
+
+    let first = &errors[0];
     let messages: Vec<String> = errors.iter().map(|error| error.message().to_owned()).collect();
-    let Some(first) = errors.first() else { return Ok(()) };
     let mut whole = Error::new(first.code(), abridged(&messages, 20, "; "));
+
+    // The command in the hint has to clear the way for all stacks.
     if let Some(hint) = first.hint_text() {
-        // The command in the hint has to clear the way for all stacks.
-        let commands = |errors: &[Error]| {
-            let listed =
-                errors.iter().filter_map(|error| error.details().get("consumers")?.as_array()).flatten();
-            let keys = listed.filter_map(|entry| {
-                RecordKey::parse(entry["stack"].as_str()?, entry["region"].as_str()?).ok()
-            });
-            destroy_commands(keys.collect::<Vec<_>>().iter())
+        whole = if first.advises_to_destroy_consumers() {
+            let advising = errors.iter().filter(|error| error.advises_to_destroy_consumers());
+            let own_command = command_for_consumers([first]);
+            whole.hint_to_destroy_consumers(hint.replace(&own_command, &command_for_consumers(advising)))
+        } else {
+            whole.hint(hint)
         };
-        let destroys =
-            |error: &&Error| error.hint_text().is_some_and(|hint| hint.contains("`cdkdctl destroy "));
-        let own = commands(std::slice::from_ref(first));
-        let all = commands(&errors.iter().filter(destroys).cloned().collect::<Vec<_>>());
-        whole = whole.hint(if own.is_empty() { hint.to_owned() } else { hint.replace(&own, &all) });
     }
-    let lists = |field: &str| -> Vec<serde_json::Value> {
-        let lists = errors.iter().filter_map(|error| error.details().get(field)?.as_array());
-        lists.flatten().take(NAMED).cloned().collect()
-    };
-    let consumers = lists("consumers");
+
+    let consumers: Vec<Value> = errors.iter().flat_map(listed_consumers).take(NAMED).cloned().collect();
     if !consumers.is_empty() {
         whole = whole.detail("consumers", consumers);
     }
     Err(whole.detail("errors", errors.iter().take(20).map(Error::cause).collect::<Vec<_>>()))
+}
+
+/// Returns the entries of the detail `consumers`, which [`refusal`] has written.
+fn listed_consumers(error: &Error) -> &[Value] {
+    error.details().get("consumers").and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+/// Returns the commands that destroy the consumers which some errors list.
+fn command_for_consumers<'e>(errors: impl IntoIterator<Item = &'e Error>) -> String {
+    let mut keys = Vec::new();
+    for entry in errors.into_iter().flat_map(listed_consumers) {
+        if let (Some(stack), Some(region)) = (entry["stack"].as_str(), entry["region"].as_str()) {
+            keys.extend(RecordKey::parse(stack, region).ok());
+        }
+    }
+    destroy_commands(keys.iter())
 }
 
 /// Checks the locks of all stacks. Another tool that is running may be about to record an import.

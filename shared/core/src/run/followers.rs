@@ -22,7 +22,7 @@ use crate::state::{Provenance, Record};
 pub struct Producers(pub BTreeMap<RecordKey, BTreeSet<RecordKey>>);
 
 impl Producers {
-    /// Adds the records of a region. Those that cannot be read are ignored, because the scan for consumers refuses what they might
+    /// Adds the records of stacks. Those that cannot be read are ignored, because the scan for consumers refuses what they might
     /// forbid. `selected` are the stacks of the run, which may export a name for the first time.
     pub fn add<'r>(
         &mut self,

@@ -7,7 +7,7 @@
 //!
 //! | step | document | decides |
 //! |---|---|---|
-//! | `read-assembly` | `assembly.json` | |
+//! | [`selection`] | `assembly.json` | which stacks the run has |
 //! | [`steps::rewrite`] | `run.json`, `assets.json` | where assets go, and the references to them |
 //! | [`steps::begin`] | `begun.json` | whether the run waits in the [`queue`], and the order of its clean-up |
 //! | [`steps::prepare`] | `prepared.json`, `unchanged.json` | what follows from the [`plan`] of the run: which deletes wait, what each stack may do, and which stacks skip their steps |
@@ -43,6 +43,7 @@ pub mod reports;
 pub mod retired_exports;
 pub mod rewritten_parameters;
 pub mod rollback;
+pub mod selection;
 pub mod stack;
 pub mod stack_role;
 pub mod steps;

@@ -46,7 +46,7 @@ impl Run {
             }
         }
         let planned = self.part().planned.clone()?;
-        let value = &planned.plan.imports.exports.values().next()?.value;
+        let value = &planned.plan().imports.exports.values().next()?.value;
         let properties = json!({ "Type": "String", "Value": value });
         let id = template.parameter_id();
         let before = self.record().resource(&id);
@@ -68,7 +68,8 @@ impl Run {
         let template = self.template();
         let queue = template.queue_id();
         let parameter = template.parameter_id();
-        let is_retired = self.part().planned.as_ref().is_some_and(|planned| !planned.plan.retired.is_empty());
+        let is_retired =
+            self.part().planned.as_ref().is_some_and(|planned| !planned.plan().retired.is_empty());
         let is_retired = is_retired && switched != Some(Safeguard::RetiredKept);
         let record = self.record();
         let gone = |logical_id: &str, state: &ResourceState, then: Change| {

@@ -16,6 +16,7 @@ use cdkd_core::name::{ExportName, RecordKey};
 use cdkd_core::plan::Retained;
 use cdkd_core::protocol::call::{Call, Recover};
 use cdkd_core::protocol::fence::{Append, Close, Enter, JournalRemainder, TakeOver};
+use cdkd_core::protocol::handshake::HandshakeResult;
 use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::journal::{Entry, Journal};
 use cdkd_core::protocol::lock::Acquire;
@@ -447,7 +448,7 @@ impl Run {
         let part = self.part();
         part.planned
             .as_ref()
-            .is_some_and(|planned| Resolved::new(&planned.plan, StackRef::from(&part.key)).held)
+            .is_some_and(|planned| Resolved::new(planned.plan(), StackRef::from(&part.key)).held)
     }
 
     fn next_group(&mut self, world: &mut World) {
@@ -511,9 +512,9 @@ impl Run {
             (Some(Step::Intent), Output::Looked(looked)) => {
                 let looked = looked.into_iter().next().unwrap_or_default();
                 if let Some(planned) = &mut self.part_mut().planned {
-                    let plan = &mut planned.change().plan;
-                    plan.exports_of_replaced = looked.replaced;
-                    plan.untraced = looked.untraced.unwrap_or_else(|| plan.untraced.clone());
+                    // Warnings would only tell apart states that are the same.
+                    let looked = HandshakeResult { warnings: Vec::new(), ..looked };
+                    *planned = Print::new((**planned).clone().after_handshake(looked));
                 }
             }
             (Some(Step::WithdrawHeld), Output::Looked(_)) => {
@@ -615,7 +616,7 @@ impl Run {
         self.part()
             .planned
             .as_ref()
-            .map(|planned| planned.plan.exports_kept_until_clean_up.clone())
+            .map(|planned| planned.plan().coordination.exports_kept_until_clean_up.clone())
             .unwrap_or_default()
     }
 

@@ -188,7 +188,7 @@ impl Run {
         switched: Option<Safeguard>,
     ) -> Option<Result<()>> {
         let planned = self.part().planned.clone()?;
-        let begun = intent::begin_nested(&planned.plan, self.record());
+        let begun = intent::begin_nested(planned.plan(), self.record());
         self.note(world, begun, switched)
     }
 
@@ -285,8 +285,8 @@ impl Run {
             imported.exports.insert((*name).into(), found);
             imported.etags.insert(producer.clone(), record.etag());
         }
-        let mut planned = self.changes(world, imported);
-        planned.hold(PreparedStack { held: self.part().held.clone(), ..PreparedStack::default() });
+        let prepared = PreparedStack { held: self.part().held.clone(), ..PreparedStack::default() };
+        let planned = self.changes(world, imported).at_turn(prepared, cdkd_core::timestamp::Timestamp::EPOCH);
         self.part_mut().planned = Some(Print::new(planned));
         Ok(())
     }
@@ -438,7 +438,7 @@ impl Run {
     pub(super) fn publish(&mut self, switched: Option<Safeguard>) {
         let Some(planned) = self.part().planned.clone() else { return };
         let evaluation = self.evaluation(&planned);
-        publish::publish(self.records_mut(), &planned.plan, &evaluation);
+        publish::publish(self.records_mut(), planned.plan(), &evaluation);
         self.forget(switched);
     }
 
@@ -451,7 +451,7 @@ impl Run {
             return;
         };
         let evaluation = self.evaluation(&planned);
-        commit::commit(self.records_mut(), &planned.plan, &evaluation, cleaned);
+        commit::commit(self.records_mut(), planned.plan(), &evaluation, cleaned);
         self.forget(switched);
     }
 

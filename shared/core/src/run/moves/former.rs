@@ -2,8 +2,6 @@
 //! stack of the run is not finished. It is deployed with an empty template,
 //! so its exports and imports end as in every deploy, and its record is deleted once it is empty.
 
-use serde_json::Value;
-
 use super::{Mover, MovingStack};
 use crate::address::ResourceAddress;
 use crate::assembly::SelectedStack;
@@ -27,18 +25,11 @@ pub fn partners(record: &Record) -> Vec<StackName> {
 /// Whether a stack that the app does not have is needed to finish or undo a move with a stack of the run. Otherwise it may belong to
 /// another app by now.
 pub fn is_needed(name: &StackName, record: &Record, selected: &SelectedStack, own: &Record) -> bool {
-    let is_wanted_back = |address: &ResourceAddress| {
-        let (path, logical_id) = address.parts();
-        let body = if path.is_empty() {
-            Some(&selected.template)
-        } else {
-            selected.nested.get(&path).map(|nested| &nested.template)
-        };
-        let template: Value = body.and_then(|body| serde_json::from_slice(body).ok()).unwrap_or_default();
-        template["Resources"].get(logical_id.as_str()).is_some()
-    };
     partners(record).contains(&selected.name)
-        || own.departures().iter().any(|(left, to)| to.stack == *name && is_wanted_back(left.address()))
+        || own
+            .departures()
+            .iter()
+            .any(|(left, to)| to.stack == *name && selected.has_resource(left.address()))
 }
 
 impl Mover {

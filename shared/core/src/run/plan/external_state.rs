@@ -46,6 +46,16 @@ pub struct RequiredReads {
     pub doomed: BTreeMap<RecordKey, Vec<DoomedResource>>,
     /// Whether it matters that AWS will probably refuse a resource.
     pub predictions: bool,
+    /// The stacks that CloudFormation must have imported, because they are handed over to it.
+    pub handed_over: Vec<RecordKey>,
+}
+
+/// What AWS will probably say about one stack: that a property is misspelt, for example, or that a name is taken.
+#[derive(Clone, Debug)]
+pub struct Prediction {
+    pub stack: RecordKey,
+    pub errors: Vec<Error>,
+    pub warnings: Vec<String>,
 }
 
 /// The results of the [`RequiredReads`]. What was not required is empty.
@@ -59,8 +69,9 @@ pub struct ExternalState<'s> {
     pub producers: &'s [(Record, Paths)],
     /// For each stack, one of its doomed resources that CloudFormation has.
     pub in_cloudformation: BTreeMap<RecordKey, DoomedResource>,
-    /// Whether a resource has a misspelt property, or a name that is taken.
-    pub predicts_refusal: bool,
+    pub predictions: &'s [Prediction],
+    /// The stacks that are to be handed over, and that CloudFormation has not imported.
+    pub not_imported: &'s [RecordKey],
     /// What is wrong with the alarms of the run, or why they could not be looked at.
     pub alarm: Option<Result<AlarmProblem>>,
     /// The response of the review function or why there is none, once [`Verdict::reviewer`](super::Verdict::reviewer) was asked.
@@ -69,11 +80,23 @@ pub struct ExternalState<'s> {
     pub now: Timestamp,
 }
 
+impl ExternalState<'_> {
+    pub(super) fn predicts_refusal(&self) -> bool {
+        self.predictions.iter().any(|prediction| !prediction.errors.is_empty())
+    }
+}
+
 impl RunPlan<'_> {
     pub fn required_reads(&self, timing: Timing) -> RequiredReads {
         let is_shown = self.is_dry_run() || self.guards.rules.function.is_some();
-        let mut required =
-            RequiredReads { predictions: self.guards.stops_to_ask, ..RequiredReads::default() };
+        let predictions = self.guards.stops_to_ask || self.is_dry_run();
+        let mut required = RequiredReads { predictions, ..RequiredReads::default() };
+
+        // A dry run comes before the import.
+        if !self.is_dry_run() && self.config.destroy().is_ok_and(|task| task.hand_over) {
+            required.handed_over = self.config.stacks();
+        }
+
         for stack in &self.stacks {
             let key = stack.key();
             required.doomed.insert(key.clone(), stack.doomed());

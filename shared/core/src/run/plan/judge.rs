@@ -7,7 +7,9 @@ use serde_json::json;
 use super::bound::{Bound, ReviewedPermissions};
 use super::consumers::{check_destroy, check_importers};
 use super::snapshots::{StrandedSnapshot, warnings_of};
-use super::{Action, ApprovedPlan, Deployment, ExternalState, RunPlan, StackPlan, StackReason, Work};
+use super::{
+    Action, ApprovedPlan, Deployment, ExternalState, Prediction, RunPlan, StackPlan, StackReason, Work,
+};
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
 use crate::plan::losses::loses_data;
@@ -15,16 +17,20 @@ use crate::plan::show::approval;
 use crate::plan::{Operation, Plan, Step, changes_permissions, regional_exports};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
-use crate::run::documents::config::{DeployTask, DestroyTask, Task};
+use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, Task};
 use crate::run::documents::saved_plan::{check_bases, id_of};
 use crate::run::expiring_moves;
 use crate::run::queue::order::id;
 use crate::run::reports::destroy::{unfinished_departure, unfinished_move};
+use crate::run::selection::Records;
 use crate::run::steps::prepare::{PreparedStack, protection};
 use crate::run::steps::rules::{id_of_destroy, verdict};
+use crate::state::Record;
 
 const HINT_OF_DEPLOY: &str =
     "make one with `cdkdctl plan`, or with `--dry-run` of this command, and run `cdkdctl deploy --plan ID`";
+const HINT_OF_APPROVAL: &str =
+    "read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`";
 const HINT_OF_DESTROY: &str =
     "run the command with `--dry-run`, read what it would do, and run it again with `--plan ID`";
 
@@ -92,7 +98,41 @@ pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
     if plan.guards.need_views() {
         judge.changes();
     }
+    if plan.is_dry_run() {
+        judge.predictions();
+    }
     judge.verdict
+}
+
+/// Asks for an approval if a deploy takes stacks from the apps that own them. The records alone show that, so a run is judged for it
+/// before it publishes assets, takes locks or makes a plan.
+pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
+    let mut taken = Vec::new();
+    for (key, record) in records {
+        let Some(owner) = record.as_ref().and_then(Record::deploy).and_then(|deploy| deploy.app) else {
+            continue;
+        };
+        let Some(stack) = stacks.iter().find(|stack| stack.key() == *key) else { continue };
+
+        if stack.app.as_ref().is_none_or(|app| app.name != owner.name) {
+            taken.push(key.stack.to_string());
+        }
+    }
+
+    if taken.is_empty() {
+        return Ok(());
+    }
+    Err(needs_approval(&format!("it changes the owner of {}", taken.join(", "))))
+}
+
+fn needs_approval(reason: &str) -> Error {
+    Error::new(Code::ApprovalRequired, format!("the deploy needs an approval, because {reason}"))
+        .hint(HINT_OF_APPROVAL)
+}
+
+fn not_imported(key: &RecordKey) -> Error {
+    Error::new(Code::CannotRelease, format!("CloudFormation has not imported {key}"))
+        .hint("`handOver` is a step of `cdkdctl release --alone`")
 }
 
 struct Judge<'j> {
@@ -193,6 +233,13 @@ impl Judge<'_> {
         let plan = self.plan;
         let external = self.external;
         let keys = plan.config.stacks();
+
+        // The consumers of such a stack would be left without a producer.
+        if !external.not_imported.is_empty() {
+            self.verdict.refuse(external.not_imported.iter().map(not_imported));
+            return;
+        }
+
         // In a hand-over CloudFormation has imported the stacks, so their consumers lose nothing.
         if !task.hand_over {
             let intents = plan.stacks.iter().filter_map(|stack| match &stack.work {
@@ -236,21 +283,29 @@ impl Judge<'_> {
         self.verdict.refuse(plan.protections());
     }
 
+    /// Adds what AWS will probably refuse. Only a dry run reports that, because in a deploy AWS has the last word.
+    fn predictions(&mut self) {
+        for Prediction { stack, errors, warnings } in self.external.predictions {
+            self.verdict.refuse_stack(stack, errors.iter().cloned());
+
+            if !warnings.is_empty() {
+                self.verdict.stacks.entry(id(stack)).or_default().warnings.extend_from_slice(warnings);
+            }
+        }
+    }
+
     /// Checks the guards that concern only the stacks which change: the approval, the rules and the alarms.
     fn changes(&mut self) {
         let plan = self.plan;
         let guards = &self.plan.guards;
         let views = plan.views(self.external);
         let reason = if guards.stops_to_ask {
-            approval::first_question(&views, guards.approval, self.external.predicts_refusal)
+            approval::first_question(&views, guards.approval, self.external.predicts_refusal())
         } else {
             approval::reason(&views, guards.approval)
         };
         if let Some(reason) = reason {
-            let message = format!("the deploy needs an approval, because {reason}");
-            let hint =
-                "read the plan that `cdkdctl plan` prints, and deploy it with `cdkdctl deploy --plan ID`";
-            let error = Error::new(Code::ApprovalRequired, message).hint(hint);
+            let error = needs_approval(&reason);
             // A terminal goes on with a plan, which shows the other refusals. So its run only says that it has a question.
             let position = if guards.stops_to_ask { 0 } else { self.verdict.refusals.len() };
             self.verdict.refusals.insert(position, Refusal { stack: None, error });

@@ -10,6 +10,7 @@ mod consumers;
 mod data;
 mod dependents;
 mod destroy;
+mod dry_run;
 mod external_state;
 mod feedback;
 mod guards;
@@ -31,10 +32,11 @@ pub use self::bound::{Bound, ReviewedPermissions};
 pub use self::consumers::check_destroy;
 pub use self::dependents::Users;
 pub use self::destroy::FoundStack;
-pub use self::external_state::{ExternalState, RequiredReads, Timing};
+pub use self::dry_run::Objections;
+pub use self::external_state::{ExternalState, Prediction, RequiredReads, Timing};
 pub use self::feedback::PlanFeedback;
 pub use self::guards::{ApprovedPlan, DataGuard, Guards};
-pub use self::judge::{Refusal, Verdict, judge};
+pub use self::judge::{Refusal, Verdict, judge, judge_owners};
 pub use self::names::{Paths, mark_recreated, qualified_names};
 pub use self::owners::DoomedResource;
 pub use self::planner::RunPlanner;
@@ -190,7 +192,7 @@ impl StackPlan {
         }
     }
 
-    pub fn plan_mut(&mut self) -> &mut Plan {
+    fn plan_mut(&mut self) -> &mut Plan {
         match &mut self.work {
             Work::Deploy(deployment) => &mut deployment.planned.plan,
             Work::Destroy(destruction) => &mut destruction.plan,

@@ -14,7 +14,7 @@ use crate::state::stack_records::StackRecords;
 /// there was none to do. If not, held exports stay for the next run. Returns whether resources or exports are
 /// left that the template no longer has.
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
-    let held: &[ExportName] = if cleaned { &[] } else { &plan.exports_kept_until_clean_up };
+    let held: &[ExportName] = if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
     let exports_left = record_outputs(records, plan, evaluation, held);
     // If a run that watches alarms fails, no stack is cleaned up, but one that has nothing to clean up is complete all the same.
     let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());

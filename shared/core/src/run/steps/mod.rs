@@ -12,4 +12,5 @@ pub mod resolve;
 pub mod rewrite;
 pub mod rules;
 pub mod stage;
+pub mod turn;
 pub mod watch;

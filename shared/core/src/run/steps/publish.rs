@@ -181,7 +181,7 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
     if evaluation.goes_back {
         retain_spared(&mut records.record, plan);
     }
-    record_outputs(records, plan, evaluation, &plan.exports_kept_until_clean_up);
+    record_outputs(records, plan, evaluation, &plan.coordination.exports_kept_until_clean_up);
     record_reads(records, plan, evaluation, false);
     record_deploy(records, plan, evaluation, false);
 }
@@ -368,7 +368,10 @@ pub(crate) mod testing {
             .iter()
             .map(|name| crate::references::dependents::UntracedValue { export: (*name).into(), value: None });
         Plan {
-            exports_kept_until_clean_up: owned(held),
+            coordination: crate::plan::Coordination {
+                exports_kept_until_clean_up: owned(held),
+                ..Default::default()
+            },
             untraced: untraced.collect(),
             ..Plan::new(&key("P"))
         }

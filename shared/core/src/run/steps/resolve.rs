@@ -6,7 +6,6 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::prepare::PreparedStack;
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::constructs::{path_in, shortened};
 use crate::assembly::description::AdoptedStack;
@@ -16,7 +15,7 @@ use crate::name::{Account, ExportName, PhysicalId, RecordKey, Region, StackName}
 use crate::plan::leftovers::SparedLeftovers;
 use crate::plan::masked_responses::{self, RestoredResponses};
 use crate::plan::retained::RetainedResources;
-use crate::plan::{self, Counts, Exposure, Plan, Step};
+use crate::plan::{self, Coordination, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
 use crate::references::export_state::{self, DroppedExports};
@@ -62,7 +61,7 @@ pub struct PlanDocument {
     pub publishes: bool,
     pub kept: Vec<StackPath>,
     pub held: Vec<ExportName>,
-    /// [`Plan::exports_of_replaced`] and [`Plan::steps_replacing_held`] in one list.
+    /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list.
     pub replaced: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untraced: Vec<UntracedValue>,
@@ -115,8 +114,9 @@ impl PlanDocument {
     /// Creates the document of a plan. Only a deploy has `outputs`.
     pub fn new(execution: &str, plan: Plan, outputs: Option<IndexMap<String, PlannedOutput>>) -> Self {
         let counts = plan.counts();
-        let replaced_steps = plan.steps_replacing_held.iter().map(String::from);
-        let replaced = plan.exports_of_replaced.iter().map(String::from).chain(replaced_steps).collect();
+        let replaced_steps = plan.coordination.steps_replacing_held.iter().map(String::from);
+        let replaced =
+            plan.coordination.exports_of_replaced.iter().map(String::from).chain(replaced_steps).collect();
         let RecordKey { stack, region } = plan.key;
         Self {
             execution: execution.to_owned(),
@@ -131,7 +131,7 @@ impl PlanDocument {
             lookups: plan.lookups,
             publishes: plan.publishes,
             kept: plan.stored_templates,
-            held: plan.exports_kept_until_clean_up,
+            held: plan.coordination.exports_kept_until_clean_up,
             replaced,
             untraced: plan.untraced,
             inferred: plan.inferred,
@@ -141,10 +141,10 @@ impl PlanDocument {
             moved: plan.moved_resources,
             proxy: plan.proxy,
             retired: plan.retired,
-            follows_permissions: plan.follows_permissions,
-            awaits_dependents: plan.awaits_dependents,
-            offers: plan.offers,
-            early_until: plan.turn_started_at,
+            follows_permissions: plan.coordination.follows_permissions,
+            awaits_dependents: plan.coordination.awaits_dependents,
+            offers: plan.coordination.offers,
+            early_until: plan.coordination.turn_started_at,
             deleted_paths: BTreeMap::new(),
             counts,
             warnings: plan.warnings,
@@ -164,6 +164,15 @@ impl PlanDocument {
     pub fn into_plan(self) -> Plan {
         let (steps, exports): (Vec<String>, Vec<String>) =
             self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
+        let coordination = Coordination {
+            exports_kept_until_clean_up: self.held,
+            exports_of_replaced: exports.into_iter().map(ExportName::from).collect(),
+            steps_replacing_held: steps.into_iter().map(ResourceAddress::from).collect(),
+            follows_permissions: self.follows_permissions,
+            awaits_dependents: self.awaits_dependents,
+            offers: self.offers,
+            turn_started_at: self.early_until,
+        };
 
         Plan {
             key: RecordKey::new(self.stack, self.region),
@@ -177,9 +186,6 @@ impl PlanDocument {
             lookups: self.lookups,
             publishes: self.publishes,
             stored_templates: self.kept,
-            exports_kept_until_clean_up: self.held,
-            exports_of_replaced: exports.into_iter().map(ExportName::from).collect(),
-            steps_replacing_held: steps.into_iter().map(ResourceAddress::from).collect(),
             untraced: self.untraced,
             inferred: self.inferred,
             restored_responses: self.restored_responses,
@@ -188,10 +194,7 @@ impl PlanDocument {
             moved_resources: self.moved,
             proxy: self.proxy,
             retired: self.retired,
-            follows_permissions: self.follows_permissions,
-            awaits_dependents: self.awaits_dependents,
-            offers: self.offers,
-            turn_started_at: self.early_until,
+            coordination,
             warnings: self.warnings,
         }
     }
@@ -235,11 +238,8 @@ impl Resolved {
             // `provision` may have to read attributes that only outputs use, and looks after the proxy stack.
             applies: plan.applies.len().max(usize::from(plan.publishes || plan.proxy.is_some())),
             deletes: plan.deletes.len(),
-            held: !plan.exports_kept_until_clean_up.is_empty()
-                || !plan.exports_of_replaced.is_empty()
-                || !plan.steps_replacing_held.is_empty()
+            held: plan.coordination.delays_deletes()
                 || plan.awaits_exports()
-                || plan.awaits_dependents
                 || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
@@ -712,7 +712,7 @@ pub struct ExportNames {
 /// A plan, with its effects on the imports and exports of the stack and its nested stacks.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
-    pub plan: Plan,
+    pub(crate) plan: Plan,
     /// The effects by the path of the stack. Nested stacks that the template no longer has are included.
     pub parts: IndexMap<StackPath, StackChanges>,
     /// The resources that the plan deletes, and that other stacks may hold.
@@ -767,6 +767,14 @@ impl Planned {
         Self { plan, parts, removed }
     }
 
+    pub const fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    pub fn into_plan(self) -> Plan {
+        self.plan
+    }
+
     /// Returns the changes to the exports of the whole tree.
     pub fn difference(&self) -> Difference {
         let mut all = Difference::default();
@@ -794,27 +802,6 @@ impl Planned {
             part.listing.export_names().any(|export| export == name)
                 && part.difference.added.iter().all(|added| added != name)
         })
-    }
-
-    /// Keeps exports on record until the clean-up if other stacks of the run still import them.
-    pub fn hold(&mut self, prepared: PreparedStack) {
-        let held: BTreeSet<&ExportName> = prepared.held.iter().collect();
-        for part in self.parts.values_mut() {
-            part.difference.withdrawn.retain(|withdrawal| !held.contains(&withdrawal.name));
-            for gone in part
-                .difference
-                .withdrawn
-                .iter_mut()
-                .filter(|withdrawal| prepared.taken_over.contains(&withdrawal.name))
-            {
-                gone.why = Why::Moves;
-            }
-        }
-        self.plan.exports_kept_until_clean_up = prepared.held;
-        self.plan.follows_permissions = prepared.follows_permissions;
-        self.plan.awaits_dependents = prepared.awaits_dependents;
-        self.plan.offers = prepared.offers;
-        self.plan.warnings.extend(prepared.warnings);
     }
 
     /// Returns the plan as a document, with the outputs that the deploy will publish.
@@ -874,6 +861,7 @@ mod tests {
     use super::*;
     use crate::references::exports::Withdrawal;
     use crate::references::testing::key;
+    use crate::run::steps::prepare::PreparedStack;
 
     fn respond(plan: &Plan) -> (Changes, bool) {
         let resolved = Resolved::new(plan, StackRef::from(&plan.key));
@@ -888,11 +876,10 @@ mod tests {
         assert_eq!(respond(&Plan { publishes: true, ..plan() }), (Changes::Changes, false));
         // Deletes wait if stacks of the run still import a removed export, or hold the old value of a changed
         // one.
-        assert_eq!(
-            respond(&Plan { exports_kept_until_clean_up: names(), ..plan() }),
-            (Changes::Unchanged, true)
-        );
-        assert_eq!(respond(&Plan { exports_of_replaced: names(), ..plan() }), (Changes::Unchanged, true));
+        let kept = Coordination { exports_kept_until_clean_up: names(), ..Coordination::default() };
+        assert_eq!(respond(&Plan { coordination: kept, ..plan() }), (Changes::Unchanged, true));
+        let replaced = Coordination { exports_of_replaced: names(), ..Coordination::default() };
+        assert_eq!(respond(&Plan { coordination: replaced, ..plan() }), (Changes::Unchanged, true));
     }
 
     #[test]
@@ -900,15 +887,19 @@ mod tests {
         let gone = |name: &str| Withdrawal { name: name.into(), why: Why::NotExported };
         let difference = Difference { withdrawn: vec![gone("Held"), gone("Gone")], ..Difference::default() };
         let changes = StackChanges { difference, ..StackChanges::default() };
-        let mut planned =
+        let planned =
             Planned::new(Plan::new(&key("P")), [(StackPath::ROOT, changes)].into(), &Record::new(&key("P")));
         assert_eq!(planned.dropped().len(), 2);
-        planned.hold(PreparedStack {
+        let prepared = PreparedStack {
             held: vec!["Held".into()],
             warnings: vec!["w".into()],
             ..PreparedStack::default()
-        });
+        };
+        let planned = planned.at_turn(prepared, Timestamp::EPOCH);
         assert_eq!(planned.difference().withdrawn_names(), ["Gone"]);
-        assert_eq!((planned.plan.exports_kept_until_clean_up.len(), planned.plan.warnings.len()), (1, 1));
+        assert_eq!(
+            (planned.plan.coordination.exports_kept_until_clean_up.len(), planned.plan.warnings.len()),
+            (1, 1)
+        );
     }
 }

@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cdkd_core::assets::table::AssetRedirections;
-use cdkd_core::digest::Digest;
-use cdkd_core::input::triggers::RollbackTriggers;
-use cdkd_core::name::RecordKey;
-use cdkd_core::plan::restoration::Restoration;
-use cdkd_core::revision::Revision;
-use cdkd_core::run::documents::deploy_summary::dependencies;
-use cdkd_core::run::plan::StackReason;
-use cdkd_core::state::{AppMembership, Record};
-use cdkd_core::timestamp::Timestamp;
+use crate::assets::table::AssetRedirections;
+use crate::digest::Digest;
+use crate::input::triggers::RollbackTriggers;
+use crate::name::RecordKey;
+use crate::plan::restoration::Restoration;
+use crate::revision::Revision;
+use crate::run::documents::deploy_summary::dependencies;
+use crate::run::plan::StackReason;
+use crate::state::{AppMembership, Record};
+use crate::timestamp::Timestamp;
 use serde_json::{Map, Value};
 
-pub(crate) type Members = BTreeMap<RecordKey, Member>;
+pub type Members = BTreeMap<RecordKey, Member>;
 
 /// A stack that is deployed from a revision, or that leaves.
-pub(crate) struct Member {
+#[derive(Clone)]
+pub struct Member {
     pub reason: StackReason,
     /// The app in which it stays.
     pub app: Option<AppMembership>,

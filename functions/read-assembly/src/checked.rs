@@ -1,0 +1,157 @@
+//! Reads the stacks of the source of a run, and refuses all that can be known to be wrong with them.
+
+use cdkd_aws::Invocation;
+use cdkd_core::assembly::input::{AssemblySource, DeployInput, StackValues};
+use cdkd_core::assembly::{Request, Selection};
+use cdkd_core::error::Cause;
+use cdkd_core::input::expiry::Expiry;
+use cdkd_core::input::options::Options;
+use cdkd_core::input::triggers::RollbackTriggers;
+use cdkd_core::revision::history::RunKind;
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::assets::Upload;
+use cdkd_core::run::documents::config::{DeployTask, ResourceRequests};
+use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::plan::Guards;
+use cdkd_core::run::queue::waves::{MOST_STACKS, check_size};
+use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::run::selection::{Records, SourceStacks};
+use cdkd_core::run::steps::rules::Rules;
+use cdkd_core::state::Record;
+use cdkd_core::{Code, Error, Result};
+
+use crate::adopt::Adoption;
+use crate::macros::{self, Expanded};
+use crate::origin::Origin;
+use crate::templates::Templates;
+use crate::{check, owners};
+
+/// What the checks have found out, and what the documents of the run have to say.
+pub(crate) struct Findings<'f> {
+    pub templates: Templates<'f>,
+    pub upload: Upload,
+    pub task: DeployTask,
+    pub constructs: Constructs,
+    pub adoption: Adoption,
+    pub macros: Expanded,
+    /// The execution whose expansions of macros the run uses.
+    pub expanded_by: String,
+}
+
+/// Returns the stacks that the input selects from its source. `approved` is the saved plan that the run deploys.
+pub(crate) async fn read<'i>(
+    invocation: &'i Invocation,
+    run: &Run,
+    input: &'i DeployInput,
+    approved: Option<&SavedPlan>,
+    Origin { templates, region, members, adoption, rollback }: Origin<'i>,
+) -> Result<(SourceStacks<'i>, Findings<'i>)> {
+    let account = &invocation.settings.account;
+    let will_deploy = !input.options.publish_only;
+    let deploys_app = will_deploy && matches!(input.source, AssemblySource::Upload(_));
+
+    // A rollback may have no stack to deploy, for example if it only destroys newer ones.
+    let request = Request {
+        stacks: input.stacks.clone(),
+        exclusively: input.options.exclusively,
+        region,
+        account: account.clone(),
+        parameters: input.parameters.clone(),
+        publish_only: input.options.publish_only,
+    };
+    let has_no_templates = rollback.is_some() && members.is_empty();
+    let mut selection =
+        if has_no_templates { Selection::default() } else { templates.select(request).await? };
+    check_size(selection.stacks.len(), MOST_STACKS)?;
+    let constructs = Constructs::new(&run.execution, &selection);
+
+    // The deploy of a saved plan has to get the expansions of macros that the plan has had.
+    let expanded_by = approved.and_then(|plan| plan.expanded_by.as_ref()).unwrap_or(&run.execution).clone();
+    let macros = Box::pin(macros::expand(invocation, run, &expanded_by, &mut selection, input)).await?;
+
+    // The input and the templates are checked.
+    input.parameters.check(&selection, Code::UnknownParameter, "parameters")?;
+    input.existing.check(&selection, Code::InvalidInput, "existing resources")?;
+    let emptied =
+        if will_deploy { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
+    let checked = check::check(invocation, &mut selection, input).await;
+    let assets_to_publish = checked.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
+
+    // Nobody else may own the stacks or their resources. A rollback has checked that in `rollback::read_stacks`.
+    let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
+    let task = task(invocation, &records, input, &adoption).await?;
+    if rollback.is_none() {
+        owners::check_owners(invocation, &selection, input).await?;
+    }
+    selection.notices.extend(lasting_stacks(input, &records, &invocation.settings.rules));
+
+    // A deploy reports a missing asset only if it has to publish it, and a dry run cannot know that.
+    let (upload, warnings_of_missing_assets) = templates.upload(invocation, run, &assets_to_publish).await?;
+    if run.dry_run {
+        selection.warnings.extend(warnings_of_missing_assets);
+    }
+
+    let rollback = rollback.map(|rollback| rollback.stacks);
+    let stacks = SourceStacks { input, account, selection, members, records, emptied, rollback };
+    Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by }))
+}
+
+/// Returns what the input asks of the run as a whole. Refuses stacks that CloudFormation has deployed.
+async fn task(
+    invocation: &Invocation,
+    records: &Records,
+    input: &DeployInput,
+    adoption: &Adoption,
+) -> Result<DeployTask> {
+    let refusals = owners::stacks_of_cloudformation(invocation, records).await?;
+    let causes = refusals.iter().chain(&adoption.obstacles).map(Cause::from).collect();
+    // A plan may be the first thing that somebody tries, so a dry run notes these and goes on.
+    if !input.options.dry_run {
+        Error::all(refusals)?;
+    }
+
+    // Unless the input names alarms, each stack brings those of its last deploy.
+    let triggers = |(_, record): &(_, Option<Record>)| {
+        input.rollback_triggers.clone().or_else(|| record.as_ref()?.deploy()?.rollback_triggers)
+    };
+    let triggers = RollbackTriggers::together(records.iter().filter_map(triggers));
+
+    Ok(DeployTask {
+        // The rollback of a deploy deletes what it has created. An adoption has created nothing.
+        options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
+        guards: Guards { triggers, ..Guards::of_input(input) },
+        requests: ResourceRequests::of(input),
+        kind: match input.source {
+            // New parameters make a new revision, so such a run counts as a deploy that a rollback can undo.
+            AssemblySource::Records if input.parameters == StackValues::default() => RunKind::Redeploy,
+            AssemblySource::Upload(_) | AssemblySource::Records => RunKind::Deploy,
+            AssemblySource::CloudFormation => RunKind::Adopt,
+            AssemblySource::History(_) => RunKind::Rollback,
+        },
+        claims: input.claims.clone(),
+        pending_outputs: input.pending_outputs.clone(),
+        refusals: causes,
+        ..DeployTask::default()
+    })
+}
+
+/// Returns a notice for each stack that the input wants to expire, and that cannot.
+fn lasting_stacks(input: &DeployInput, records: &Records, rules: &Rules) -> Vec<String> {
+    if !matches!(input.expiry(), Some(Expiry::After(_))) {
+        return Vec::new();
+    }
+    let lasts = |record: &Record| !record.is_new() && record.expiry().is_none();
+
+    let mut notices = Vec::new();
+    for (key, record) in records {
+        if record.as_ref().is_some_and(lasts) {
+            notices.push(format!(
+                "{key} does not expire: only the deploy that creates a stack can make it do so"
+            ));
+        } else if rules.needs_saved_plan(key) || rules.guards_data(key) {
+            notices
+                .push(format!("a rule of the installation may refuse the destroy of {key} when it expires"));
+        }
+    }
+    notices
+}

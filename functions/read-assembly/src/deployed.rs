@@ -1,0 +1,51 @@
+//! Reads what the [selection](cdkd_core::run::selection) has to know about stacks that the source of the run does not have.
+
+use cdkd_aws::Invocation;
+use cdkd_aws::references::View;
+use cdkd_aws::tasks::concurrently;
+use cdkd_core::Result;
+use cdkd_core::run::selection::{DeployedStacks, FollowerSearch, RunStacks, SourceStacks, select_stacks};
+
+use crate::IN_FLIGHT;
+use crate::redeploy::read_stack;
+
+/// Reads the deployed stacks that may join those of the source, and lets the core select the stacks of the run.
+pub(crate) async fn read_and_select(invocation: &Invocation, source: SourceStacks<'_>) -> Result<RunStacks> {
+    let regions =
+        if source.needs_references() { View::new(invocation).all_extracts().await? } else { Vec::new() };
+    let references = regions.iter().flat_map(|region| region.iter()).collect();
+    let mut deployed = DeployedStacks { references, ..DeployedStacks::default() };
+
+    for key in source.possibly_leaving(&deployed.references)? {
+        if let Some(record) = invocation.state.records().tree(&key, &[]).await?.merged() {
+            deployed.records.insert(key, record);
+        }
+    }
+    if let Some(search) = source.possible_followers(&deployed) {
+        read_revisions(invocation, &source, search, &mut deployed).await;
+    }
+
+    select_stacks(source, &deployed)
+}
+
+/// Reads the revisions of all consumers that the search finds. An error counts only if the selection needs that revision.
+async fn read_revisions(
+    invocation: &Invocation,
+    source: &SourceStacks<'_>,
+    mut search: FollowerSearch,
+    deployed: &mut DeployedStacks<'_>,
+) {
+    while let Some(consumers) = search.next_consumers() {
+        let reads = consumers.iter().map(|key| read_stack(invocation, key, &[]));
+        let revisions = concurrently(IN_FLIGHT, reads).await;
+
+        for (key, revision) in consumers.into_iter().zip(revisions) {
+            if let Ok(revision) = &revision
+                && revision.obstacle_to_following(&key, &source.selection).is_none()
+            {
+                search.go_on_behind(key.clone());
+            }
+            deployed.revisions.insert(key, revision);
+        }
+    }
+}

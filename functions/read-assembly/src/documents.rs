@@ -1,0 +1,134 @@
+//! Writes `assembly.json`, `constructs.json` and the templates, which the next steps of the run read.
+
+use cdkd_aws::{Invocation, settings};
+use cdkd_core::Result;
+use cdkd_core::assembly::input::{AssemblySource, DeployInput};
+use cdkd_core::assembly::{SelectedStack, Selection};
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::assembly::AssemblyDocument;
+use cdkd_core::run::documents::config::{RunConfig, StackOfLevel, Task};
+use cdkd_core::run::documents::saved_plan::SavedPlan;
+use cdkd_core::run::plan::{ApprovedPlan, judge_owners};
+use cdkd_core::run::queue::order::id;
+use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::run::selection::{RunStacks, StackSettings};
+use cdkd_core::run::steps::finish::first_items;
+use serde_json::Value;
+
+use crate::Response;
+use crate::checked::Findings;
+
+/// What the caller has asked for.
+pub(crate) struct RunRequest<'r> {
+    pub run: &'r Run,
+    /// The input as a saved plan keeps it.
+    pub given: &'r Value,
+    pub input: &'r DeployInput,
+    /// The saved plan that the run deploys.
+    pub approved: Option<SavedPlan>,
+}
+
+/// Writes the documents of the run, and returns the response of the step.
+pub(crate) async fn write(
+    invocation: &Invocation,
+    RunRequest { run, given, input, approved }: RunRequest<'_>,
+    mut stacks: RunStacks,
+    Findings { templates, upload, mut task, constructs, adoption, macros, expanded_by }: Findings<'_>,
+) -> Result<Response> {
+    let allowed_roles = &invocation.settings.stack_roles;
+    let rules = &invocation.settings.rules;
+
+    // Each stack gets its configuration.
+    if !input.options.publish_only {
+        for stack in &stacks.selection.stacks {
+            stacks.selection.warnings.extend(stack.role_warning(allowed_roles));
+        }
+    }
+    let settings = StackSettings {
+        stacks: &stacks,
+        input,
+        allowed_roles,
+        adopted: &adoption.stacks,
+        now: settings::now(),
+    };
+    let (configs, templates_to_write) = settings.configs(run);
+    if input.keep_owners && !run.dry_run && approved.is_none() {
+        judge_owners(&configs, &stacks.records)?;
+    }
+    task.stacks = configs;
+
+    let selection = &stacks.selection;
+    let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
+    if rules.concern(&keys) {
+        task.guards.rules = rules.clone();
+    }
+
+    // A dry run saves its plan under an id. One of an adoption or a redeploy does so only if a rule demands such a plan.
+    let saves_plan = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
+        || keys.iter().any(|key| rules.needs_saved_plan(key));
+    if let Some(approved) = approved {
+        approved.check_upload(&upload.version)?;
+        task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
+    } else if run.dry_run && saves_plan {
+        let mut plan = SavedPlan::new(given, upload.version.clone())?;
+        if macros.may_differ() {
+            plan.expanded_by = Some(expanded_by);
+        }
+        task.to_save = Some(plan);
+    }
+
+    let config = RunConfig {
+        run: run.clone(),
+        task: Task::Deploy(task),
+        levels: levels(selection),
+        notices: selection.notices.clone(),
+        warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
+    };
+    let document = AssemblyDocument {
+        publish_only: input.options.publish_only,
+        use_cdk_bootstrap_assets: templates.stays_with_cdk_bootstrap(input, selection).await?,
+        upload,
+        assets: selection.stacks.iter().map(|stack| (id(&stack.key()), stack.into())).collect(),
+        config,
+    };
+    let run = Box::pin(store(invocation, run, &document, &constructs, templates_to_write)).await?;
+
+    Ok(Response {
+        run,
+        publish_only: document.publish_only,
+        cloudformation_stacks: adoption.cloudformation_stacks,
+        notices: first_items(&document.config.notices),
+        warnings: first_items(&document.config.warnings),
+        levels: document.config.levels,
+        tool_stacks: Vec::new(),
+    })
+}
+
+/// Stores the documents in the runs bucket. Returns the run with their digests.
+async fn store(
+    invocation: &Invocation,
+    run: &Run,
+    document: &AssemblyDocument,
+    constructs: &Constructs,
+    templates: Vec<(String, Vec<u8>)>,
+) -> Result<Run> {
+    let documents = invocation.runs.documents(run);
+    let write_constructs = async {
+        if constructs.stacks.is_empty() { Ok(run.clone()) } else { documents.write(constructs).await }
+    };
+    let (mut run, with_constructs, ()) = futures::try_join!(
+        documents.write(document),
+        write_constructs,
+        documents.write_templates(templates)
+    )?;
+
+    // Each write has added only its own digest to the run.
+    run.documents.extend(with_constructs.documents);
+    Ok(run)
+}
+
+/// Returns the levels of the run, producers first.
+fn levels(selection: &Selection) -> Vec<Vec<StackOfLevel>> {
+    let stack = |stack: &&SelectedStack| StackOfLevel::new(&stack.key(), &stack.dependencies);
+    selection.levels().iter().map(|level| level.iter().map(stack).collect()).collect()
+}

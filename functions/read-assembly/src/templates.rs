@@ -1,0 +1,60 @@
+//! Gives the same access to the templates of a run, whether they are uploaded or come from stacks that exist.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cdkd_aws::Invocation;
+use cdkd_core::Result;
+use cdkd_core::assembly::description::{self, StackDescription};
+use cdkd_core::assembly::input::{DeployInput, Location};
+use cdkd_core::assembly::{Request, Selection};
+use cdkd_core::assets::mode::opted_out;
+use cdkd_core::name::RecordKey;
+use cdkd_core::run::Run;
+use cdkd_core::run::documents::assets::{FoundUpload, Listing, Upload};
+
+use crate::source::StoredAssembly;
+
+pub(crate) type Descriptions = BTreeMap<RecordKey, StackDescription>;
+
+pub(crate) enum Templates<'t> {
+    Uploaded(Box<StoredAssembly<'t>>),
+    /// The stacks as their revisions or CloudFormation describe them. They have no assets to publish.
+    Deployed(Descriptions),
+}
+
+impl Templates<'_> {
+    pub async fn select(&self, request: Request) -> Result<Selection> {
+        match self {
+            Self::Uploaded(assembly) => assembly.select(request).await,
+            Self::Deployed(stacks) => description::select(request, stacks),
+        }
+    }
+
+    /// Returns the current version of the upload with the assets at the given paths, and a warning for each that it lacks.
+    pub async fn upload(
+        &self,
+        invocation: &Invocation,
+        run: &Run,
+        assets: &BTreeSet<String>,
+    ) -> Result<(Upload, Vec<String>)> {
+        if let Self::Uploaded(assembly) = self {
+            return assembly.upload(assets).await;
+        }
+
+        // The document of the run needs an address, and no step reads anything from this one.
+        let nowhere = Location::Prefix {
+            bucket: invocation.settings.runs_bucket.clone(),
+            prefix: run.document("deployed/"),
+        };
+        let empty = FoundUpload::Prefix(Listing::default());
+        Ok((Upload::new(nowhere.to_string(), &empty, []), Vec::new()))
+    }
+
+    /// Whether assets stay in the storage of `cdk bootstrap`.
+    pub async fn stays_with_cdk_bootstrap(&self, input: &DeployInput, selection: &Selection) -> Result<bool> {
+        match self {
+            Self::Uploaded(assembly) => assembly.stays_with_cdk_bootstrap(input, selection).await,
+            Self::Deployed(_) => opted_out(input.options.use_cdk_bootstrap_assets, None),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! A dry run does not stop at a refusal. It shows the whole plan, with each refusal beside the stack that it is about.
+
+use super::{Action, Refusal, RunPlan, Verdict};
+use crate::error::{Cause, Code, Error};
+use crate::plan::show::REFUSED;
+use crate::references::scan;
+use crate::run::queue::order::id;
+use crate::run::reports::constructs::Constructs;
+
+/// What a dry run says about the run as a whole.
+#[derive(Debug, Default)]
+pub struct Objections {
+    /// All refusals, also those that are shown with a stack.
+    pub refusals: Vec<Cause>,
+    pub warnings: Vec<String>,
+    pub notices: Vec<String>,
+}
+
+impl RunPlan<'_> {
+    /// Returns the plan as a dry run of a deploy shows it, and the part of the verdict that belongs to no stack.
+    pub fn with_verdict(mut self, mut verdict: Verdict, constructs: &Constructs) -> (Self, Objections) {
+        for stack in &mut self.stacks {
+            let prepared = verdict.stacks.remove(&id(stack.key())).unwrap_or_default();
+            let plan = stack.plan_mut();
+            plan.coordination.exports_kept_until_clean_up = prepared.held;
+            plan.warnings.extend(prepared.warnings);
+        }
+
+        let mut objections = Objections { notices: verdict.notices, ..Objections::default() };
+        objections.warnings.extend(self.left_alone.values().flatten().cloned());
+        let hint_of_first = hint_for_all_consumers(&verdict.refusals);
+
+        for Refusal { stack: key, error } in verdict.refusals {
+            let mut cause = Cause::from(&constructs.locate(error));
+            objections.refusals.push(cause.clone());
+
+            // Hints name the flags of `cdkdctl deploy`, which the command that forgets resources does not have.
+            if self.config.action() == Action::Forget {
+                cause.hint = None;
+            }
+            match self.stacks.iter_mut().find(|stack| Some(stack.key()) == key.as_ref()) {
+                Some(stack) => stack.plan_mut().warnings.push(as_warning(&cause)),
+                None => objections.warnings.push(as_warning(&cause)),
+            }
+        }
+
+        if let (Some(hint), Some(first)) = (hint_of_first, objections.refusals.first_mut()) {
+            first.hint = Some(hint);
+        }
+        (self, objections)
+    }
+}
+
+/// Returns a hint that names the consumers of all stacks, if the first refusal is about consumers. A client reports only that one.
+fn hint_for_all_consumers(refusals: &[Refusal]) -> Option<String> {
+    let is_about_consumers = |error: &Error| error.code() == Code::StackHasActiveImportsError;
+    if !is_about_consumers(&refusals.first()?.error) {
+        return None;
+    }
+
+    let errors = refusals.iter().map(|refusal| refusal.error.clone()).filter(is_about_consumers);
+    let combined = scan::together(errors.collect()).err()?;
+    combined.hint_text().map(str::to_owned)
+}
+
+fn as_warning(Cause { message, hint, .. }: &Cause) -> String {
+    match hint {
+        Some(hint) => format!("{REFUSED}{message}; {hint}"),
+        None => format!("{REFUSED}{message}"),
+    }
+}

@@ -1,0 +1,173 @@
+//! Says what the run has to do with each of its stacks.
+
+use std::collections::BTreeMap;
+
+use super::{Member, RunStacks};
+use crate::address::StackPath;
+use crate::assembly::SelectedStack;
+use crate::assembly::description::AdoptedStack;
+use crate::assembly::input::{AssemblySource, DeployInput};
+use crate::input::expiry::{Expiry, ExpiryRequest};
+use crate::name::RecordKey;
+use crate::run::Run;
+use crate::run::documents::config::{GivenParameters, StackConfig};
+use crate::run::plan::StackReason;
+use crate::state::{AppMembership, Record};
+use crate::timestamp::Timestamp;
+
+/// All that decides the settings of the stacks of a run.
+pub struct StackSettings<'s> {
+    pub stacks: &'s RunStacks,
+    pub input: &'s DeployInput,
+    /// The roles with which the installation lets stacks be deployed.
+    pub allowed_roles: &'s [String],
+    /// The stacks that the run takes over from CloudFormation.
+    pub adopted: &'s BTreeMap<RecordKey, AdoptedStack>,
+    pub now: Timestamp,
+}
+
+impl StackSettings<'_> {
+    /// Returns what the run's document says about each stack, and the templates to write with their keys in the runs bucket.
+    pub fn configs(&self, run: &Run) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
+        let mut configs = Vec::new();
+        let mut to_write = Vec::new();
+
+        for stack in &self.stacks.selection.stacks {
+            let mut config = self.config(stack);
+            if !self.input.options.publish_only {
+                let mut templates = vec![(StackPath::ROOT, stack.template.clone())];
+                templates.extend(
+                    stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone())),
+                );
+                to_write.extend(config.set_templates(run, templates));
+            }
+            configs.push(config);
+        }
+
+        (configs, to_write)
+    }
+
+    fn config(&self, stack: &SelectedStack) -> StackConfig {
+        let member = self.stacks.members.get(&stack.key());
+        let mut config = self.config_of_assembly(stack);
+
+        match member {
+            Some(member) => take_member(member, &mut config),
+            None if config.adopted.is_some() => config.reason = StackReason::Adopted,
+            None => config.app = self.owner(stack),
+        }
+
+        // The input says nothing about the stacks that the run has added by itself.
+        if config.reason != StackReason::Follower && !config.reason.leaves() {
+            self.take_input(stack, member, &mut config);
+        }
+
+        // A stack that a rollback brings back gets its expiry and its alarms again, unless the input names others.
+        if let Some(member) = member {
+            let expiry = member.expires_at.map(|end| self.expiry_request(Expiry::After(end.since(self.now))));
+            config.expiry = config.expiry.or(expiry);
+            config.new_triggers = config.new_triggers.or_else(|| member.rollback_triggers.clone());
+        }
+
+        config
+    }
+
+    /// Returns the settings that the assembly gives to a stack.
+    fn config_of_assembly(&self, stack: &SelectedStack) -> StackConfig {
+        let key = stack.key();
+        let is_shown = self.input.options.dry_run || self.input.stop_to_ask;
+
+        StackConfig {
+            reason: if stack.included_as_dependency { StackReason::Dependency } else { StackReason::Chosen },
+            tags: stack.tags.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
+            termination_protection: stack.termination_protection,
+            notification_arns: self.topics(stack),
+            role: stack.role(self.allowed_roles),
+            depends_on: stack.depends_on.clone(),
+            adopted: self.adopted.get(&key).cloned(),
+            stage: stack.stage.clone(),
+            unnamed_stage: if is_shown { stack.unnamed_stage.clone() } else { None },
+            do_not_refactor: stack.do_not_refactor.clone(),
+            ..StackConfig::new(&key)
+        }
+    }
+
+    /// Returns the app to which a stack of an upload belongs after the run.
+    fn owner(&self, stack: &SelectedStack) -> Option<AppMembership> {
+        if let Some(record) = self.deployed_dependency(stack) {
+            return record.deploy()?.app;
+        }
+        if !matches!(self.input.source, AssemblySource::Upload(_)) {
+            return None;
+        }
+
+        Some(AppMembership { name: self.input.app_name.clone()?, stage: stack.stage.clone() })
+    }
+
+    /// Returns the topics of a stack. As in CloudFormation, it keeps those that it has unless the app or the input names any.
+    fn topics(&self, stack: &SelectedStack) -> Vec<String> {
+        if stack.declares_topics || !stack.notification_arns.is_empty() {
+            return stack.notification_arns.clone();
+        }
+
+        self.record(stack).and_then(Record::deploy).unwrap_or_default().notification_arns
+    }
+
+    fn record(&self, stack: &SelectedStack) -> Option<&Record> {
+        let key = stack.key();
+        let (_, record) = self.stacks.records.iter().find(|(known, _)| *known == key)?;
+        record.as_ref()
+    }
+
+    /// Returns the record of a stack that exists, and that the run has only because another one needs it. Its owner stays.
+    fn deployed_dependency(&self, stack: &SelectedStack) -> Option<&Record> {
+        if !stack.included_as_dependency {
+            return None;
+        }
+        self.record(stack).filter(|record| !record.is_new())
+    }
+
+    const fn expiry_request(&self, lifetime: Expiry) -> ExpiryRequest {
+        ExpiryRequest { lifetime, requested_at: self.now }
+    }
+
+    /// Adds the resources to import, the alarms, the expiry and the parameters that the input gives to a stack.
+    fn take_input(&self, stack: &SelectedStack, member: Option<&Member>, config: &mut StackConfig) {
+        let input = self.input;
+
+        config.existing = input.existing.resources_for(stack.names());
+        // In a rollback, the restoration has the resources that the input names.
+        if let Some(restoration) = &config.restoration {
+            config.existing.retain(|address, _| !restoration.retained.contains_key(address));
+        }
+
+        // The alarms of another app's stack are as much that app's as the stack is.
+        let owner = self.deployed_dependency(stack).and_then(Record::deploy).and_then(|deploy| deploy.app);
+        if owner.is_none_or(|owner| input.app_name.as_ref() == Some(&owner.name)) {
+            config.new_triggers.clone_from(&input.rollback_triggers);
+        }
+        config.expiry = input.expiry().map(|lifetime| self.expiry_request(lifetime));
+
+        if !input.options.publish_only {
+            config.parameters = GivenParameters {
+                run: input.parameters.for_stack(stack.names()),
+                manifest: stack.parameters.clone(),
+                inherited: self.stacks.inherited.get(&stack.key()).cloned().unwrap_or_default(),
+                ignores_previous: !input.options.previous_parameters,
+                restored: member.and_then(|member| member.restored_parameters.clone()),
+            };
+        }
+    }
+}
+
+/// Sets what is known about a stack that does not come from an uploaded app.
+fn take_member(member: &Member, config: &mut StackConfig) {
+    config.reason = member.reason;
+    config.app.clone_from(&member.app);
+    config.depends_on.clone_from(&member.depends_on);
+    config.templates.assets.clone_from(&member.assets);
+    config.given_up.clone_from(&member.given_up);
+    config.repeated_revision.clone_from(&member.repeated_revision);
+    config.expected_revision.clone_from(&member.expected_revision);
+    config.restoration.clone_from(&member.restoration);
+}

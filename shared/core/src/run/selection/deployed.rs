@@ -1,0 +1,87 @@
+//! What the selection has to know about stacks that are deployed, and that the source of the run does not have.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::Member;
+use crate::address::ResourceAddress;
+use crate::assembly::description::StackDescription;
+use crate::assembly::forget::Forgotten;
+use crate::error::Result;
+use crate::name::{LogicalId, RecordKey};
+use crate::plan::Recorded;
+use crate::plan::leftovers::is_called;
+use crate::references::edges::Extract;
+use crate::revision::Revision;
+use crate::run::followers::deleted_resource;
+use crate::state::{Record, ResourceLocation};
+
+/// What was read of the state bucket. What the selection has not asked for is empty.
+#[derive(Default)]
+pub struct DeployedStacks<'d> {
+    /// What all stacks of all regions export and read.
+    pub references: Vec<Extract<'d>>,
+    /// The records of the stacks that may leave, with the resource states of their nested stacks.
+    pub records: BTreeMap<RecordKey, Record>,
+    /// The revisions of the stacks that may follow, or why they could not be read.
+    pub revisions: BTreeMap<RecordKey, Result<DeployedRevision>>,
+}
+
+/// A stack as it was deployed last.
+#[derive(Clone)]
+pub struct DeployedRevision {
+    pub stack: StackDescription,
+    pub member: Member,
+    /// The names of the resources that were left out, or are given up.
+    pub forgotten: Vec<String>,
+    /// A resource of the revision that a failed run has deleted.
+    pub(super) deleted: Option<ResourceAddress>,
+    /// Where the resources are whose moves out of the stack are not finished.
+    pub(super) departed: Vec<ResourceLocation>,
+}
+
+impl DeployedRevision {
+    /// Describes a stack by its revision, without the resources to `forget`.
+    pub fn new(key: &RecordKey, record: &Record, mut revision: Revision, forget: &[String]) -> Result<Self> {
+        let mut member = Member::repeating(key, record, &revision);
+        member.given_up =
+            forget.iter().filter(|name| is_leftover(name, record, &revision)).cloned().collect();
+
+        let ids: Vec<LogicalId> = forget.iter().filter_map(|name| name.parse().ok()).collect();
+        let mut forgotten = member.given_up.clone();
+        for (path, template) in &mut revision.templates {
+            forgotten.extend(Forgotten { ids: &ids, known: &Recorded(record), path }.remove_from(template)?);
+        }
+
+        Ok(Self {
+            stack: revision.description(),
+            member,
+            forgotten,
+            deleted: deleted_resource(record, &revision),
+            departed: record.departures().into_iter().map(|(_, to)| to).collect(),
+        })
+    }
+}
+
+/// Whether a name means a resource that waits for its delete. A logical id that the revision has means the live resource instead.
+fn is_leftover(name: &str, record: &Record, revision: &Revision) -> bool {
+    if revision.templates.values().any(|template| has_resource(template, name)) {
+        return false;
+    }
+
+    for (address, state) in record.resource_states() {
+        let (path, logical_id) = address.parts();
+        let is_wanted =
+            revision.templates.get(&path).is_some_and(|template| has_resource(template, &logical_id));
+        if (!is_wanted || state.failed_delete().is_some()) && is_called(address, state, name) {
+            return true;
+        }
+    }
+
+    record.pending_resources().any(|(address, state)| is_called(address, state, name))
+}
+
+fn has_resource(template: &Value, logical_id: &str) -> bool {
+    template["Resources"].get(logical_id).is_some()
+}

@@ -1,0 +1,108 @@
+//! Adds the stacks that may have to [follow](crate::run::followers) the exports and outputs of a run.
+
+use std::collections::BTreeSet;
+
+use super::{DeployedRevision, DeployedStacks, Member, RunStacks};
+use crate::assembly::{SelectedStack, Selection};
+use crate::error::{Code, Error, Result};
+use crate::name::{Account, RecordKey};
+use crate::references::edges::Extract;
+use crate::revision::is_lacking;
+use crate::run::followers::Producers;
+use crate::run::plan::StackReason;
+
+/// A breadth-first search for the stacks that import or read from the stacks of a run, directly or through others.
+pub struct FollowerSearch {
+    producers: Producers,
+    seen: BTreeSet<RecordKey>,
+    /// The stacks whose consumers come next.
+    frontier: BTreeSet<RecordKey>,
+}
+
+impl FollowerSearch {
+    pub(super) fn new(selection: &Selection, references: &[Extract<'_>]) -> Self {
+        let mut producers = Producers::default();
+        producers.add(references.iter().copied(), &selection.stacks);
+
+        let selected: BTreeSet<RecordKey> = selection.stacks.iter().map(SelectedStack::key).collect();
+        Self { producers, seen: selected.clone(), frontier: selected }
+    }
+
+    /// Returns the next consumers, or `None` when the search is over.
+    pub fn next_consumers(&mut self) -> Option<Vec<RecordKey>> {
+        let frontier = std::mem::take(&mut self.frontier);
+        let consumers = self.producers.consumers_of(&frontier);
+        let new: Vec<RecordKey> = consumers.filter(|key| !self.seen.contains(key)).cloned().collect();
+
+        self.seen.extend(new.iter().cloned());
+        if new.is_empty() { None } else { Some(new) }
+    }
+
+    /// Lets the search go on with the consumers of a stack. Only a stack that is deployed can pass new values on.
+    pub fn go_on_behind(&mut self, key: RecordKey) {
+        self.frontier.insert(key);
+    }
+}
+
+impl DeployedRevision {
+    /// Says why the stack cannot be deployed again from its revision beside the selected stacks.
+    pub fn obstacle_to_following(&self, key: &RecordKey, selection: &Selection) -> Option<String> {
+        if let Some(address) = &self.deleted {
+            return Some(format!("a failed run has deleted `{address}`"));
+        }
+
+        // The revision would claim a resource that has moved, and its exports, a second time.
+        for to in &self.departed {
+            let target = RecordKey::new(to.stack.clone(), key.region.clone());
+            if selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(to.address()))
+            {
+                return Some(format!("one of its resources has moved to `{to}`"));
+            }
+        }
+        None
+    }
+}
+
+impl RunStacks {
+    /// Adds the consumers of the run's stacks with their revisions. One that cannot follow stays outside of the run, with a notice.
+    pub(super) fn add_followers(&mut self, account: &Account, deployed: &DeployedStacks<'_>) -> Result<()> {
+        let mut search = FollowerSearch::new(&self.selection, &deployed.references);
+        let mut followers = Vec::new();
+
+        while let Some(consumers) = search.next_consumers() {
+            for key in consumers {
+                let Some(revision) = self.revision_to_follow_with(&key, deployed)? else { continue };
+
+                followers.extend(revision.stack.into_selected(&key, account)?);
+                self.members.insert(key.clone(), Member { reason: StackReason::Follower, ..revision.member });
+                search.go_on_behind(key);
+            }
+        }
+
+        self.selection.add(followers, &search.producers.0)
+    }
+
+    /// Returns the revision of a consumer. If the consumer cannot follow, it adds a notice that says why, and returns `None`.
+    fn revision_to_follow_with(
+        &mut self,
+        key: &RecordKey,
+        deployed: &DeployedStacks<'_>,
+    ) -> Result<Option<DeployedRevision>> {
+        let obstacle = match deployed.revisions.get(key) {
+            Some(Ok(revision)) => match revision.obstacle_to_following(key, &self.selection) {
+                Some(obstacle) => obstacle,
+                None => return Ok(Some(revision.clone())),
+            },
+            Some(Err(error)) if is_lacking(error) || error.code() == Code::UnsupportedStateVersion => {
+                error.message().to_owned()
+            }
+            Some(Err(error)) => return Err(error.clone()),
+            None => {
+                return Err(Error::new(Code::InternalError, format!("the revision of {key} was not read")));
+            }
+        };
+
+        self.selection.notices.push(format!("{key} cannot be redeployed: {obstacle}"));
+        Ok(None)
+    }
+}

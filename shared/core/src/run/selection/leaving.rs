@@ -1,0 +1,121 @@
+//! A stack that is pruned, renamed, emptied or rolled back to nothing joins a deploy with an empty template. Moves take what they can,
+//! and the rest is deleted in the order of a destroy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+
+use super::{DeployedStacks, Member, RunStacks};
+use crate::assembly::SelectedStack;
+use crate::assembly::description::StackDescription;
+use crate::assembly::input::DeployInput;
+use crate::error::{Code, Error, Result};
+use crate::name::{Account, RecordKey};
+use crate::run::plan::StackReason;
+use crate::run::redeploy::named_revision;
+use crate::state::Record;
+
+pub(super) struct LeavingStack {
+    pub key: RecordKey,
+    pub record: Record,
+    /// The stacks that have to be deployed before anything of it is deleted.
+    pub after: BTreeSet<RecordKey>,
+}
+
+impl RunStacks {
+    /// Adds stacks with empty templates, all for the same reason.
+    pub(super) fn add_leaving(
+        &mut self,
+        account: &Account,
+        reason: StackReason,
+        stacks: Vec<LeavingStack>,
+    ) -> Result<()> {
+        if stacks.is_empty() {
+            return Ok(());
+        }
+
+        let mut added = Vec::new();
+        let mut order = BTreeMap::new();
+        for LeavingStack { key, record, after } in stacks {
+            added.extend(without_resources(&record).into_selected(&key, account)?);
+
+            let mut member = Member::new(reason, &key, &record);
+            // No other run may deploy a stack between this decision and its destroy. What the source of a move loses is decided
+            // later, under its lock.
+            if reason == StackReason::Leaving {
+                member.expected_revision = Some(named_revision(Some(&record)));
+            }
+
+            self.members.insert(key.clone(), member);
+            order.insert(key, after);
+        }
+
+        self.selection.add(added, &order)
+    }
+
+    /// Adds the deployed stacks whose templates have become empty. They are pruned, or with `--moves auto` their resources may move
+    /// within their stage. Otherwise the run is refused (requirement T16).
+    pub(super) fn add_emptied(
+        &mut self,
+        emptied: &[SelectedStack],
+        input: &DeployInput,
+        account: &Account,
+        deployed: &DeployedStacks<'_>,
+    ) -> Result<()> {
+        for stack in emptied {
+            let key = stack.key();
+            if self.members.contains_key(&key) {
+                continue;
+            }
+            let Some(record) = deployed.records.get(&key) else { continue };
+
+            // The app names the stack itself, so a prune needs no name of an app on its record.
+            let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
+            let after = self.stacks_of_app_in(&stack.stage);
+            if after.is_empty() || !(is_pruned || input.moves.auto) {
+                return Err(has_no_resources(stack));
+            }
+
+            let (reason, outcome) = if is_pruned {
+                (StackReason::Leaving, "is destroyed")
+            } else {
+                (StackReason::MoveSource, "is removed once its resources have moved")
+            };
+            self.selection.notices.push(format!("stack `{}` is empty, and {outcome}", key.stack));
+
+            let leaving = LeavingStack { key: key.clone(), record: record.clone(), after };
+            self.add_leaving(account, reason, vec![leaving])?;
+            if let Some(added) = self.selection.stacks.iter_mut().find(|added| added.key() == key) {
+                added.stage.clone_from(&stack.stage);
+            }
+        }
+
+        Ok(())
+    }
+
+    /// Returns the stacks of a stage that the run deploys from the uploaded app.
+    fn stacks_of_app_in(&self, stage: &str) -> BTreeSet<RecordKey> {
+        let of_stage = self.selection.stacks.iter().filter(|stack| stack.stage == stage);
+        of_stage.map(SelectedStack::key).filter(|key| !self.members.contains_key(key)).collect()
+    }
+}
+
+fn has_no_resources(stack: &SelectedStack) -> Error {
+    let name = &stack.name;
+    let message = format!("the template of stack `{name}` has no resources, but the stack is deployed");
+    Error::new(Code::InvalidTemplate, message).hint(format!(
+        "to remove it, run `cdkdctl destroy {name}`; if its resources are in other stacks now, keep them with `--moves auto`"
+    ))
+}
+
+/// Returns a stack with its settings, and without its resources.
+fn without_resources(record: &Record) -> StackDescription {
+    let deploy = record.deploy().unwrap_or_default();
+    StackDescription {
+        template: json!({ "Resources": {} }),
+        tags: deploy.tags,
+        termination_protection: deploy.termination_protection,
+        role: deploy.role.map(|role| role.to_string()),
+        ..StackDescription::default()
+    }
+}

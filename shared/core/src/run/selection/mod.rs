@@ -1,0 +1,152 @@
+//! Decides which stacks a deploy has.
+//!
+//! The source of a run is an upload, the stored revisions, or CloudFormation. More stacks can join those that come from there:
+//!
+//! | a stack joins because | see |
+//! |---|---|
+//! | the app no longer has it, and its resources move to other stacks | `former.rs` |
+//! | it did not exist at the point to which a rollback leads | `rollback.rs` |
+//! | the app no longer has it, and the input asks to prune | `pruned.rs` |
+//! | its template has become empty | `leaving.rs` |
+//! | it uses values of the run, and the input asks that consumers follow | `followers.rs` |
+//!
+//! `read-assembly` reads what [`SourceStacks`] asks for into [`DeployedStacks`], and then calls [`select_stacks`].
+
+mod configs;
+mod deployed;
+mod followers;
+mod former;
+mod leaving;
+mod members;
+mod pruned;
+mod rollback;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+
+pub use self::configs::StackSettings;
+pub use self::deployed::{DeployedRevision, DeployedStacks};
+pub use self::followers::FollowerSearch;
+pub use self::members::{Member, Members};
+pub use self::rollback::RollbackStacks;
+use crate::assembly::input::{AssemblySource, DeployInput};
+use crate::assembly::{SelectedStack, Selection};
+use crate::error::Result;
+use crate::input::options::OnExportChange;
+use crate::name::{Account, RecordKey};
+use crate::references::edges::Extract;
+use crate::state::Record;
+
+/// The record of each stack of an uploaded app, in the order of the selection. A stack that was never deployed has none.
+pub type Records = Vec<(RecordKey, Option<Record>)>;
+
+/// For each new stack that gets the resources of a former one, the values that the parameters had there.
+pub type InheritedParameters = BTreeMap<RecordKey, Map<String, Value>>;
+
+/// The stacks that come from the source of a run.
+pub struct SourceStacks<'s> {
+    pub input: &'s DeployInput,
+    pub account: &'s Account,
+    pub selection: Selection,
+    /// What is known about the stacks that come from their revisions.
+    pub members: Members,
+    pub records: Records,
+    /// The deployed stacks whose templates have no resources any more. They are not in `selection`.
+    pub emptied: Vec<SelectedStack>,
+    pub rollback: Option<RollbackStacks>,
+}
+
+/// All stacks of a run.
+pub struct RunStacks {
+    pub selection: Selection,
+    /// What is known about the stacks that do not come from an uploaded app.
+    pub members: Members,
+    pub records: Records,
+    pub inherited: InheritedParameters,
+}
+
+/// Returns the stacks of a run in their order: those of its source, and those that join them.
+///
+/// # Errors
+/// Returns `InvalidTemplate` for a deployed stack that has become empty and can neither be pruned nor move, the errors of the mapping
+/// of moves, and the error with which the revision of a follower could not be read.
+pub fn select_stacks(source: SourceStacks<'_>, deployed: &DeployedStacks<'_>) -> Result<RunStacks> {
+    let app_to_prune = source.app_to_prune();
+    let consumers_follow = source.consumers_follow();
+    let SourceStacks { input, account, selection, members, records, emptied, rollback } = source;
+    let mut stacks = RunStacks { selection, members, records, inherited: InheritedParameters::new() };
+
+    // A stack whose resources move must not be pruned, so these come first.
+    stacks.add_former(input, account, deployed)?;
+
+    if let Some(rollback) = rollback {
+        stacks.go_back(account, rollback)?;
+    }
+    if let Some(app) = app_to_prune {
+        stacks.add_pruned(app, input, account, deployed)?;
+    }
+    stacks.add_emptied(&emptied, input, account, deployed)?;
+
+    // Consumers also follow the stacks that leave, so these come last.
+    if consumers_follow {
+        stacks.add_followers(account, deployed)?;
+    }
+
+    Ok(stacks)
+}
+
+impl<'s> SourceStacks<'s> {
+    /// Whether the selection needs [`DeployedStacks::references`].
+    pub fn needs_references(&self) -> bool {
+        self.app_to_prune().is_some() || self.consumers_follow()
+    }
+
+    /// Returns the stacks whose records the selection needs as [`DeployedStacks::records`], because they may leave in this run.
+    pub fn possibly_leaving(&self, references: &[Extract<'_>]) -> Result<BTreeSet<RecordKey>> {
+        let mut keys: BTreeSet<RecordKey> = self.emptied.iter().map(SelectedStack::key).collect();
+
+        for region in former::regions(&self.records) {
+            let moves = former::MovesOfRegion::new(region, &self.records, self.input, self.account)?;
+            keys.extend(moves.sources(&self.selection).into_keys());
+        }
+        if let Some(app) = self.app_to_prune() {
+            keys.extend(pruned::candidates(app, &self.selection, references));
+        }
+
+        Ok(keys)
+    }
+
+    /// Returns the search for the stacks whose revisions the selection needs as [`DeployedStacks::revisions`], if it needs any.
+    pub fn possible_followers(&self, deployed: &DeployedStacks<'_>) -> Option<FollowerSearch> {
+        if !self.consumers_follow() {
+            return None;
+        }
+
+        let mut search = FollowerSearch::new(&self.selection, &deployed.references);
+        let newer = self.rollback.iter().flat_map(|rollback| &rollback.newer);
+        for key in deployed.records.keys().chain(newer.map(|(key, _)| key)) {
+            search.go_on_behind(key.clone());
+        }
+        Some(search)
+    }
+
+    /// Returns the name of the app, if the run has to look for the stacks that have left it.
+    fn app_to_prune(&self) -> Option<&'s str> {
+        let input = self.input;
+        let deploys_app = matches!(input.source, AssemblySource::Upload(_)) && !input.options.publish_only;
+        // A plan names such stacks, and `--moves auto` may recognize them under new names.
+        let is_of_interest = input.prune || input.options.dry_run || input.moves.auto;
+
+        if deploys_app && is_of_interest { input.app_name.as_deref() } else { None }
+    }
+
+    fn consumers_follow(&self) -> bool {
+        let options = &self.input.options;
+        options.on_export_change == OnExportChange::Follow
+            && !options.publish_only
+            && self.input.source != AssemblySource::CloudFormation
+    }
+}

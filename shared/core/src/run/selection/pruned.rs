@@ -1,0 +1,59 @@
+//! Adds the stacks that a deploy [prunes](crate::run::pruning), or recognizes under new names.
+
+use std::collections::BTreeSet;
+
+use super::leaving::LeavingStack;
+use super::{DeployedStacks, RunStacks};
+use crate::assembly::Selection;
+use crate::assembly::input::DeployInput;
+use crate::error::Result;
+use crate::name::{Account, RecordKey};
+use crate::references::edges::Extract;
+use crate::run::plan::StackReason;
+use crate::run::pruning::Pruning;
+
+/// Returns the deployed stacks that belong to an app, and that its assembly does not have.
+pub(super) fn candidates(app: &str, selection: &Selection, references: &[Extract<'_>]) -> Vec<RecordKey> {
+    let move_sources = BTreeSet::new();
+    let pruning = Pruning::new(app, false, selection, &move_sources);
+    pruning.candidates(references).into_iter().cloned().collect()
+}
+
+impl RunStacks {
+    /// Adds a notice for each stack that has left the app, and adds those to the run that are pruned or renamed.
+    pub(super) fn add_pruned(
+        &mut self,
+        app: &str,
+        input: &DeployInput,
+        account: &Account,
+        deployed: &DeployedStacks<'_>,
+    ) -> Result<()> {
+        let move_sources = self.members.keys().cloned().collect();
+        let mut pruning = Pruning::new(app, input.prune, &self.selection, &move_sources);
+        pruning.note_new_stacks(&self.selection, &deployed.references);
+        if input.moves.auto {
+            pruning.keep_for_moves(&self.selection, &deployed.references);
+        }
+
+        let mut notices = Vec::new();
+        let mut pruned = Vec::new();
+        let mut renamed = Vec::new();
+        for key in pruning.candidates(&deployed.references) {
+            let Some(record) = deployed.records.get(key) else { continue };
+            let Some(decision) = pruning.decide(key, record) else { continue };
+            notices.push(decision.notice);
+
+            let Some((reason, after)) = decision.joins else { continue };
+            let stack = LeavingStack { key: key.clone(), record: record.clone(), after };
+            if reason == StackReason::Leaving {
+                pruned.push(stack);
+            } else {
+                renamed.push(stack);
+            }
+        }
+
+        self.selection.notices.extend(notices);
+        self.add_leaving(account, StackReason::MoveSource, renamed)?;
+        self.add_leaving(account, StackReason::Leaving, pruned)
+    }
+}
