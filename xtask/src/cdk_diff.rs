@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{env, fs};
 
-use cdkd_core::plan::Operation;
-use cdkd_core::plan::show::{Remarks, StackView, markdown, page, report_in};
+use cdkd_core::render::plan::{Remarks, markdown, page, report_in};
+use cdkd_core::stack_plan::Operation;
+use cdkd_core::stack_plan::view::StackView;
 use cdkd_offline::stack::OfflineStack;
 use cdkd_test_support::workspace;
 use regex_lite::Regex;

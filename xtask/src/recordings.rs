@@ -7,10 +7,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use cdkd_core::name::{Account, Region};
-use cdkd_core::plan::live::compare::{changed_properties, compare};
-use cdkd_core::plan::live::owners::is_list_of_resources;
 use cdkd_core::resource_types::facts;
 use cdkd_core::schema::{self, PropertyPath, TypeSchema};
+use cdkd_core::stack_plan::live::compare::{changed_properties, compare};
+use cdkd_core::stack_plan::live::owners::is_list_of_resources;
 use cdkd_core::value::MASK;
 use serde_json::Value;
 

@@ -7,10 +7,10 @@ use cdkd_aws::store::stack::Session;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::drift::observations;
 use cdkd_core::drift::settings::properties_that_name;
-use cdkd_core::plan::live::compare::changed_properties;
-use cdkd_core::plan::live::owners::accept_items;
 use cdkd_core::provider::single_resource_stack::deleted_by_hand;
 use cdkd_core::run::Run;
+use cdkd_core::stack_plan::live::compare::changed_properties;
+use cdkd_core::stack_plan::live::owners::accept_items;
 use cdkd_core::state::{Change, Deploy, Record, ResourceState};
 use cdkd_core::{Result, schema};
 

@@ -10,12 +10,12 @@ use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{ExportName, RecordKey};
-use cdkd_core::plan::Step;
 use cdkd_core::protocol::handshake::{Handshake, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::run::StackRef;
 use cdkd_core::run::steps::clean_up::{self, HeldExportsWithdrawn, take_back_held, withdraw_held};
+use cdkd_core::stack_plan::Step;
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 

@@ -12,7 +12,7 @@ use cdkd_core::run::steps::begin::{note_deploy, stack_id_of};
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::watch::error_of_stack;
 use cdkd_core::run::{RunOperation, StackRef};
-use cdkd_core::{Error, Result, plan};
+use cdkd_core::{Error, Result, stack_plan};
 
 use crate::early;
 use crate::host::AwsHost;
@@ -136,7 +136,7 @@ pub(crate) async fn undo(
 /// Deletes or retains all resources of the stack, and deletes its proxy stack.
 async fn destroy(engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) -> Result<Worked> {
     let task = config.destroy()?;
-    let plan = plan::destroy(&host.exports.session.key, &host.record().borrow(), &task.retained())?;
+    let plan = stack_plan::destroy(&host.exports.session.key, &host.record().borrow(), &task.retained())?;
     let has_proxy = host.record().borrow().proxy().has_any() || host.record().borrow().proxy_keeps_id();
 
     let deleting = Box::pin(engine.destroy(plan.deletes));

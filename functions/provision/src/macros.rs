@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use cdkd_aws::providers::macros;
 use cdkd_aws::store::stack::Session;
-use cdkd_core::address::StackPath;
 use cdkd_core::protocol::call::End;
 use cdkd_core::template::macros::Confirmation;
 use cdkd_core::{Kind, Result};

@@ -3,8 +3,8 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::identity::ResourceIdentity;
 use cdkd_core::protocol::claim::Claim;
+use cdkd_core::stack_plan::identity::ResourceIdentity;
 use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result, format};

@@ -9,7 +9,7 @@ use cdkd_aws::store::stack::Session;
 use cdkd_aws::system;
 use cdkd_core::lifecycle::StepLog;
 use cdkd_core::run::StackRef;
-use cdkd_core::run::reports::progress::Progress;
+use cdkd_core::run::documents::progress::Progress;
 use futures::future::{self, Either};
 use tokio::sync::OnceCell;
 

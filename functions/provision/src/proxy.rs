@@ -7,12 +7,12 @@ use cdkd_aws::references::proxy::ProxyStack;
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Worked;
 use cdkd_core::name::ExportName;
-use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::take_back_except;
 use cdkd_core::references::proxy::{Proxy, ProxyPlan, output_of_import};
 use cdkd_core::run::StackRef;
 use cdkd_core::run::steps::abort::UnfinishedState;
 use cdkd_core::run::steps::begin::Begun;
+use cdkd_core::stack_plan::Plan;
 use cdkd_core::state::{ProxySettings, Record};
 use cdkd_core::{Code, Error, Result};
 

@@ -15,7 +15,7 @@ use cdkd_core::run::documents::assets::Assets;
 use cdkd_core::template::{
     self, Lookups, ParameterOrigin, ParameterSources, RootStack, StackTree, Template, ValueSources,
 };
-use cdkd_core::{Code, Error, Result, TemplateLocation, plan, provider};
+use cdkd_core::{Code, Error, Result, TemplateLocation, provider, stack_plan};
 use serde_json::{Map, Value};
 
 use crate::IN_FLIGHT;
@@ -129,7 +129,7 @@ fn check_template(
             ignore(Code::MissingParameter, error)?;
             // Without all parameters, no condition can be evaluated. So only resources without a condition are checked.
             let conditions = std::iter::empty().collect();
-            return plan::check_types(&stack.key(), template, &conditions);
+            return stack_plan::check_types(&stack.key(), template, &conditions);
         }
     };
     parameters.fill(template, lookups)?;
@@ -158,8 +158,9 @@ fn check_template(
         }
         checked => checked?,
     }
-    let types =
-        tree.stacks().map(|(_, stack)| plan::check_types(&stack.key, &stack.template, &stack.conditions));
+    let types = tree
+        .stacks()
+        .map(|(_, stack)| stack_plan::check_types(&stack.key, &stack.template, &stack.conditions));
     Ok(Error::collect(types)?.into_iter().flatten().collect())
 }
 

@@ -4,20 +4,20 @@ use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::show::{self, StackView};
-use cdkd_core::references::scan;
+use cdkd_core::render;
 use cdkd_core::run::documents::adoption;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::saved_plan::SavedPlan;
-use cdkd_core::run::plan::{Action, Refusal, RunPlan, StackPlan, Timing};
+use cdkd_core::run::plan::masked::mask_earlier_secrets;
+use cdkd_core::run::plan::outlook::DestroyOutlook;
+use cdkd_core::run::plan::{StackPlan, Timing};
 use cdkd_core::run::queue::order::id;
-use cdkd_core::run::reports::destroy::DestroyOutlook;
-use cdkd_core::run::reports::masked::mask_earlier_secrets;
 use cdkd_core::run::steps::finish::{
     ExecutionOutput, Outcome, RunResult, StackResult, StackSummary, first_items,
 };
 use cdkd_core::run::steps::resolve::PlanDocument;
 use cdkd_core::run::{Document as _, Run, StackRef};
+use cdkd_core::stack_plan::view::StackView;
 use cdkd_core::{Code, Error, Result};
 
 use crate::survey::Survey;
@@ -153,13 +153,13 @@ impl Findings {
             destroy: destroy.as_ref().map(DestroyOutlook::abridged),
         };
         let text = if let Some(outlook) = &destroy {
-            show::text(&shown) + &outlook.text(&[&config.warnings[..], &verdicts].concat())
+            render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &verdicts].concat())
         } else {
             let notices = &notices;
             let plan_id = response.plan_id.as_deref();
-            show::report(
+            render::plan::report(
                 &shown,
-                show::Remarks {
+                render::plan::Remarks {
                     notices,
                     warnings: &warnings,
                     refusals: refusals.len(),

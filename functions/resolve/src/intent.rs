@@ -11,7 +11,6 @@ use cdkd_aws::store::stack::{Session, StackRecordStore};
 use cdkd_core::address::StackPath;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::Retained;
 use cdkd_core::protocol::handshake::{Handshake, HandshakeResult, StackIntent};
 use cdkd_core::protocol::step::{Draft, Effect, Reply};
 use cdkd_core::references::export_state::DroppedExports;
@@ -22,6 +21,7 @@ use cdkd_core::run::intent::{begin_nested, destroy_intent, remove_empty_nested, 
 use cdkd_core::run::steps::begin::{Begun, note_first_ownership};
 use cdkd_core::run::steps::resolve::Planned;
 use cdkd_core::run::{Run, StackRef};
+use cdkd_core::stack_plan::Retained;
 use cdkd_core::state::Record;
 use cdkd_core::{Code, Error, Result};
 use tokio::sync::Mutex;

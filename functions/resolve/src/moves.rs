@@ -3,7 +3,6 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::input::moves::MoveResources;
-use cdkd_core::plan::Plan;
 use cdkd_core::references::export_state::DroppedExports;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
@@ -14,6 +13,7 @@ use cdkd_core::run::moves::{Mover, Moves, Newcomer};
 use cdkd_core::run::plan::StackReason;
 use cdkd_core::run::steps::resolve::UnplannedStack;
 use cdkd_core::safeguard::Safeguard;
+use cdkd_core::stack_plan::Plan;
 use cdkd_core::{Code, Kind, Result};
 
 use crate::plans::planned_stacks;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use cdkd_aws::store::journal::read_journal;
 use cdkd_aws::{Invocation, system};
 use cdkd_core::Error;
-use cdkd_core::plan::Operation;
-use cdkd_core::plan::diagnostics::{FixedName, check_properties, fixed_names};
 use cdkd_core::run::plan::{Deployment, Prediction, RunPlan};
+use cdkd_core::stack_plan::Operation;
+use cdkd_core::stack_plan::diagnostics::{FixedName, check_properties, fixed_names};
 
 use crate::each;
 

@@ -20,7 +20,7 @@ use cdkd_core::run::steps::finish::{Outcome, StackReport, StackSummary};
 use cdkd_core::run::steps::prepare::{Prepared, PreparedStack};
 use cdkd_core::run::unchanged::{Certainty, UnchangedStacks, idle_commit};
 use cdkd_core::run::{Document as _, Run, StackRef, early};
-use cdkd_core::{Code, Error, Result};
+use cdkd_core::{Error, Result};
 use serde::Serialize;
 
 use crate::intent::{HandshakeEffects, Participant};

@@ -1,7 +1,5 @@
 //! This module reads what a plan is made from: templates, records, and facts about the account.
 
-use std::collections::BTreeMap;
-
 use cdkd_aws::Invocation;
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::other_stacks::OtherStacks;
@@ -9,7 +7,6 @@ use cdkd_aws::store::records::RecordTree;
 use cdkd_core::address::StackPath;
 use cdkd_core::assembly::description::AdoptedStack;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::live::owners::{leave_to_others, removes_accepted_items};
 use cdkd_core::protocol::journal::Journal;
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::RunConfig;

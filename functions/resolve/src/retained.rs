@@ -3,11 +3,11 @@
 use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::Plan;
-use cdkd_core::plan::restoration::{Earlier, Restoration};
-use cdkd_core::plan::retained::{RetainedResources, is_on_record, retained_under};
 use cdkd_core::provider::identifiers;
 use cdkd_core::run::steps::resolve::UnplannedStack;
+use cdkd_core::stack_plan::Plan;
+use cdkd_core::stack_plan::restoration::{Earlier, Restoration};
+use cdkd_core::stack_plan::retained::{RetainedResources, is_on_record, retained_under};
 use cdkd_core::state::ResourceState;
 
 use crate::each;

@@ -16,9 +16,8 @@ use cdkd_core::run::steps::resolve::{PlanDocument, Resolved};
 use cdkd_core::run::steps::stage::Staged;
 use cdkd_core::run::steps::turn::plan_destroy;
 use cdkd_core::run::{Document as _, Run, StackRef};
-use cdkd_core::state::Record;
 use cdkd_core::template::Lookups;
-use cdkd_core::{Code, Error, Result, plan};
+use cdkd_core::{Code, Error, Result};
 
 use crate::intent::DeployIntent;
 use crate::{each, intent, read, survey};

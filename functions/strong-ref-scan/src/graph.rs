@@ -3,8 +3,8 @@
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
 use cdkd_core::references::edges::Extract;
-use cdkd_core::references::picture::{self, Format};
 use cdkd_core::references::readers;
+use cdkd_core::render::graph::{self, Format};
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ pub(crate) async fn graph(invocation: &Invocation, format: Option<&str>) -> Resu
     let view = View::new(invocation);
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
-    let mut picture = picture::of(records.iter().copied())?;
+    let mut picture = graph::of(records.iter().copied())?;
 
     // The graph marks each stack that has read an output whose value has changed since.
     let producers = readers::all(&records).map(|reader| reader.source).collect();

@@ -1,6 +1,6 @@
 //! Gives stacks back to CloudFormation. CloudFormation does this with the permissions of the caller, as with `cdk deploy`.
 //!
-//! [`plan::release`] decides what CloudFormation can import. Until cdkd has forgotten a stack, CloudFormation may not change
+//! [`release::release`] decides what CloudFormation can import. Until cdkd has forgotten a stack, CloudFormation may not change
 //! its resources, and it would retain all of them if its stack were deleted.
 //!
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack" and "Nesting an existing stack",
@@ -21,9 +21,10 @@ use aws_sdk_cloudformation::types::TemplateStage;
 use cdkd_core::Code;
 use cdkd_core::assembly::stack_policy::DENY_ALL;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::{self, Deployed, HandBack};
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
+use cdkd_core::release;
+use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::state::{Import, Record};
 use cdkd_core::template::for_cloudformation::is_being_adopted;
 use cdkd_http::Failure;
@@ -78,19 +79,19 @@ impl Client {
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
         let id_on_record = records.get("").and_then(Record::deploy).map(|deploy| deploy.stack_id);
         if stack.wait_until_idle().await?.and_then(|found| found.stack_id) != id_on_record {
-            plan::check_new_stack_id(root, &revision)?;
+            release::check_new_stack_id(root, &revision)?;
         }
         for record in records.values_mut() {
             self.compare_remains(&root.region, record).await?;
         }
-        let plans = plan::release(&self.account.parse()?, root, &records, &revision)?;
+        let plans = release::release(&self.account.parse()?, root, &records, &revision)?;
         for (path, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let producers = imports
                 .iter()
                 .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok());
             let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
-            plan::check_current_imports(&path.record_key(root), record, &exports)?;
+            release::check_current_imports(&path.record_key(root), record, &exports)?;
         }
         Ok(plans)
     }

@@ -15,6 +15,11 @@ pub type Occasion = RunKind;
 #[deprecated = "use `ResourceState`"]
 pub type Row = ResourceState;
 
+/// The earlier path of the types of [`crate::release`], which the client has in the signatures of a release.
+pub mod plan {
+    pub use crate::release::{Deployed, HandBack, ImportedResource, InlinePolicy, MovedResource};
+}
+
 /// The earlier paths of [`crate::run::rollback`], which has the argument of `Client::before_last_deploy`.
 pub mod planning {
     pub use crate::run::rollback;

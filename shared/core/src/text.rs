@@ -105,3 +105,11 @@ pub fn quoted(text: &str) -> String {
     let line = |line: &str| [if line.trim_start().starts_with("::") { "''" } else { "" }, line].concat();
     format!("'{}'", text.split_inclusive('\n').map(line).collect::<String>())
 }
+
+/// Joins the first ten names with commas, and says how many more there are.
+pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
+    let (shown, more) = names.split_at(names.len().min(10));
+    let shown: Vec<&str> = shown.iter().map(AsRef::as_ref).collect();
+
+    if more.is_empty() { shown.join(", ") } else { format!("{} and {} more", shown.join(", "), more.len()) }
+}

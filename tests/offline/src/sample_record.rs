@@ -6,10 +6,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cdkd_core::address::ResourceAddress;
-use cdkd_core::plan::{self, Recorded};
 use cdkd_core::provider;
 use cdkd_core::schema::{self, PropertyPath, TypeSchema};
 use cdkd_core::secrets::placeholders::SecretPlaceholders;
+use cdkd_core::stack_plan::{self, Recorded};
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::template::{Resources, ValueSources};
 use cdkd_core::value::Node;
@@ -52,7 +52,8 @@ impl OfflineStack {
                     let schema = provider::schema_of(&resource.type_name)?;
                     let (body, placeholders) =
                         SecretPlaceholders::of(&node).map_err(|_| unexpected_unknown(id))?;
-                    let mut body = plan::with_stack_tags(&schema, body, &tree.tags(&id.stack(), known)?);
+                    let mut body =
+                        stack_plan::with_stack_tags(&schema, body, &tree.tags(&id.stack(), known)?);
                     schema::coerce(&schema, &mut body);
                     let mut row = ResourceState::new(&resource.type_name, &format!("id-of-{id}"));
                     row.set_marked(&body, &placeholders);

@@ -3,13 +3,13 @@
 use cdkd_core::address::StackPath;
 use cdkd_core::assembly::SelectedStack;
 use cdkd_core::name::{Account, ExportName, RecordKey};
-use cdkd_core::plan::{self, Plan, show};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::run::documents::config::{DeployTask, RunConfig, StackConfig, Task};
 use cdkd_core::run::plan::{Deployment, ExternalState, Paths, RunPlan};
 use cdkd_core::run::stack::{BoundStack, StackInputs};
 use cdkd_core::run::steps::resolve::{DeployedTemplates, FoundRecords, UnplannedStack};
 use cdkd_core::run::{Run, RunOperation};
+use cdkd_core::stack_plan::{self, Plan, view};
 use cdkd_core::state::Record;
 use cdkd_core::state::stack_id::placeholder_stack_id;
 use cdkd_core::template::{Imports, Lookup, LookupResult, Lookups, OutputRead, StackTree, ValueSources};
@@ -33,7 +33,7 @@ impl Imports for AllImports {
 pub struct Planned {
     pub plan: Plan,
     /// The plan as JSON.
-    pub shown: show::StackView,
+    pub shown: view::StackView,
     /// The plan as people see it.
     pub text: String,
 }
@@ -87,8 +87,9 @@ impl OfflineStack {
     fn check(&self) -> Result<()> {
         let tree = self.tree()?;
         tree.check(ValueSources::nothing())?;
-        let types =
-            tree.stacks().map(|(_, stack)| plan::check_types(&stack.key, &stack.template, &stack.conditions));
+        let types = tree
+            .stacks()
+            .map(|(_, stack)| stack_plan::check_types(&stack.key, &stack.template, &stack.conditions));
         Error::all(types.filter_map(Result::err).collect())
     }
 
@@ -106,9 +107,9 @@ impl OfflineStack {
     /// Returns the errors with which the plan is refused.
     pub fn plan(&self, record: &Record) -> Result<Planned> {
         let tree = self.tree()?;
-        let plan = answering(&self.0.lookups, || plan::build(&tree, record, &AllImports, &[]))?;
-        let shown = show::view(&plan, &show::Around::default());
-        let text = show::text(std::slice::from_ref(&shown));
+        let plan = answering(&self.0.lookups, || stack_plan::build(&tree, record, &AllImports, &[]))?;
+        let shown = view::view(&plan, &view::Around::default());
+        let text = cdkd_core::render::plan::text(std::slice::from_ref(&shown));
         Ok(Planned { plan, shown, text })
     }
 
@@ -116,7 +117,7 @@ impl OfflineStack {
     ///
     /// # Errors
     /// Returns the errors with which the plan is refused.
-    pub fn dry_run(self, account: &Account, record: Record, paths: &Paths) -> Result<Vec<show::StackView>> {
+    pub fn dry_run(self, account: &Account, record: Record, paths: &Paths) -> Result<Vec<view::StackView>> {
         let found = FoundRecords { root: Some(record), ..FoundRecords::default() };
         let mut stack = UnplannedStack::new(self.0, found, DeployedTemplates::default(), account, "offline");
         stack.own_reads = answering(&stack.stack.lookups, || stack.check())?;

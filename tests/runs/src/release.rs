@@ -3,7 +3,7 @@
 use cdkd_client::{Client, Error};
 use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::Deployed;
+use cdkd_core::release::Deployed;
 use serde_json::json;
 
 use crate::aws::{REGION, account, http, parsed};

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cdkd_core::plan::diagnostics::check_properties;
 use cdkd_core::resource_types::facts;
 use cdkd_core::schema;
+use cdkd_core::stack_plan::diagnostics::check_properties;
 use cdkd_core::state::Record;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::template::for_cloudformation::in_ascii;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::resource_types::{facts, is_passive};
-use cdkd_core::{plan, services};
+use cdkd_core::{services, stack_plan};
 use cdkd_test_support::LocalAws;
 use serde_json::Value;
 
@@ -215,7 +215,8 @@ impl Durations {
             let is_identity = ["AWS::IAM::Role", "AWS::IAM::InstanceProfile"].contains(&needed);
             start = start.max(if is_create && is_identity && service_of(type_name) != "iam" {
                 ends.done + IAM_DELAY
-            } else if plan::can_use_early(&type_name.into(), &needed.into()) && !awaited.contains(&need) {
+            } else if stack_plan::can_use_early(&type_name.into(), &needed.into()) && !awaited.contains(&need)
+            {
                 ends.usable
             } else {
                 ends.done

@@ -5,10 +5,10 @@ use std::process::{Command, Stdio};
 
 use cdkd_build::workspace;
 use cdkd_core::name::RecordKey;
-use cdkd_core::plan::update_route::{Route, blames_model};
 use cdkd_core::schema::{PropertyPath, TypeSchema};
+use cdkd_core::stack_plan::update_route::{Route, blames_model};
 use cdkd_core::state::{Record, ResourceState};
-use cdkd_core::{Error, plan, services};
+use cdkd_core::{Error, services, stack_plan};
 use serde_json::{Value, json};
 
 use super::{Recording, Verdict};
@@ -27,7 +27,7 @@ struct Update<'r> {
 }
 
 fn with_tag(schema: &TypeSchema, model: &Value, key: &str) -> Value {
-    plan::with_stack_tags(schema, model.clone(), &[(key.to_owned(), json!("1"))].into_iter().collect())
+    stack_plan::with_stack_tags(schema, model.clone(), &[(key.to_owned(), json!("1"))].into_iter().collect())
 }
 
 fn without(properties: &Value, name: &str) -> Value {
@@ -63,13 +63,13 @@ fn updates(recording: &Recording) -> Result<Vec<Update<'_>>, Error> {
             continue;
         }
 
-        let mut patch = plan::patch(schema, &before, &desired);
-        if plan::depends_on_model(schema, &patch) {
-            plan::complete_patch(schema, &live, &desired, &mut patch);
+        let mut patch = stack_plan::patch(schema, &before, &desired);
+        if stack_plan::depends_on_model(schema, &patch) {
+            stack_plan::complete_patch(schema, &live, &desired, &mut patch);
         }
-        plan::drop_refused_echoes(&schema.type_name, &live, &desired, &mut patch);
-        plan::keep_tags_of_others(schema, &record, &row, &live, &mut patch)?;
-        plan::keep_items_of_others(&row, &live, &mut patch)?;
+        stack_plan::drop_refused_echoes(&schema.type_name, &live, &desired, &mut patch);
+        stack_plan::keep_tags_of_others(schema, &record, &row, &live, &mut patch)?;
+        stack_plan::keep_items_of_others(&row, &live, &mut patch)?;
         updates.push(Update {
             name: format!("{}, {change}", recording.name),
             schema,
@@ -95,8 +95,9 @@ impl Update<'_> {
         let listed = tags.as_array().into_iter().flatten().filter_map(|tag| tag["Key"].as_str());
         let mut keys =
             listed.chain(tags.as_object().into_iter().flat_map(|tags| tags.keys()).map(String::as_str));
-        let is_lost =
-            |key: &&str| plan::tag(self.schema, &after, key) != plan::tag(self.schema, &self.live, key);
+        let is_lost = |key: &&str| {
+            stack_plan::tag(self.schema, &after, key) != stack_plan::tag(self.schema, &self.live, key)
+        };
         keys.find(|key| (*key == FOREIGN || key.starts_with("aws:")) && is_lost(key)).map(str::to_owned)
     }
 

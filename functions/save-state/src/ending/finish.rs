@@ -5,8 +5,8 @@ use cdkd_aws::Invocation;
 use cdkd_aws::edge::CaughtError;
 use cdkd_core::Result;
 use cdkd_core::error::Cause;
+use cdkd_core::render::timeline;
 use cdkd_core::run::documents::config::RunConfig;
-use cdkd_core::run::reports::timeline;
 use cdkd_core::run::steps::finish::{
     Ended, Ending, ExecutionOutput, Outcome, RunResult, StackReport, StackSummary,
 };
@@ -111,7 +111,7 @@ pub(crate) async fn write_result(
         }
         let constructs = documents.constructs().await.unwrap_or_default();
         let Some(page) = timeline::page(&constructs.with_paths(result), levels) else { return Ok(()) };
-        invocation.runs.write_text(&run.document(timeline::NAME), page).await
+        invocation.runs.write_text(&run.document(cdkd_core::run::steps::finish::TIMELINE), page).await
     };
     futures::try_join!(Box::pin(documents.write(result)), Box::pin(page)).map(drop)
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use cdkd_aws::Invocation;
 use cdkd_aws::clients::topics::publish;
 use cdkd_core::arn::Arn;
+use cdkd_core::render::notice::Notice;
 use cdkd_core::run::Run;
-use cdkd_core::run::reports::notice::Notice;
 use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use aws_config::SdkConfig;
 use cdkd_core::arn::Arn;
 use cdkd_core::assembly::input::Claims;
 use cdkd_core::name::Region;
-use cdkd_core::run::reports::notice::EndedExecution;
+use cdkd_core::render::notice::EndedExecution;
 use cdkd_core::state::lock::Liveness;
 use cdkd_core::{Code, Error, Result};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Sends messages to SNS topics.
 
-use cdkd_core::run::reports::notice::Notice;
+use cdkd_core::render::notice::Notice;
 use cdkd_core::{Code, Error, Result};
 use serde_json::json;
 

@@ -38,7 +38,7 @@ use cdkd_core::{Code, Error, Result};
 use indexmap::IndexMap;
 use tokio::sync::OnceCell;
 
-use crate::references::cloudformation::{Exports, Lookup, Published};
+use crate::references::cloudformation::{Exports, Lookup};
 use crate::store::estate::{Estate, RegionReferences};
 use crate::store::protocol::{EffectHandler, LockAndJournal, unknown};
 use crate::store::records::Loaded;

@@ -1,8 +1,8 @@
 //! Finds what the resources of all stacks attach to others, such as a policy to the role of another stack.
 
 use cdkd_core::Result;
-use cdkd_core::plan::live::owners::listed_in;
-use cdkd_core::plan::live::resource::Resource;
+use cdkd_core::stack_plan::live::owners::listed_in;
+use cdkd_core::stack_plan::live::resource::Resource;
 use tokio::sync::OnceCell;
 
 use crate::Invocation;

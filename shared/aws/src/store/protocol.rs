@@ -1,7 +1,5 @@
 //! Carries out the effects that the machines of [`cdkd_core::protocol`] ask for.
 
-use std::time::Duration;
-
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::digest::Digest;
 use cdkd_core::lifecycle::Pending;
-use cdkd_core::name::{ExportName, RecordKey};
+use cdkd_core::name::RecordKey;
 use cdkd_core::revision::history::{self, EntryKey, History};
 use cdkd_core::revision::{self, EncodedRevision, Revision, RevisionSource};
 use cdkd_core::run::documents::history::StoredEntry;

@@ -6,8 +6,8 @@ use cdkd_core::Code;
 use cdkd_core::error::Cause;
 use cdkd_core::input::execution::{DeployRequest, StartDeploy};
 use cdkd_core::input::options::{Approval, OnDataLoss};
-use cdkd_core::plan::show::approval;
 use cdkd_core::run::steps::finish::{Outcome, StackResult};
+use cdkd_core::stack_plan::view::approval;
 use serde_json::json;
 
 use crate::follow::Ended;

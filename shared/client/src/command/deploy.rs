@@ -8,7 +8,7 @@ use cdkd_client::{Client, Error, Machine, Result};
 use cdkd_core::Code;
 use cdkd_core::input::execution::StartDeploy;
 use cdkd_core::input::options::{Approval, LockTimeout, OnDataLoss, Wait};
-use cdkd_core::run::reports::result::{AssetCounts, ResultView};
+use cdkd_core::render::result::{AssetCounts, ResultView};
 use clap::Args;
 
 use crate::approve::{Approver, LEVELS, deploy, level};

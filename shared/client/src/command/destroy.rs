@@ -9,13 +9,14 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::constructs::Construct;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
-use cdkd_core::plan::losses::deletes_data;
-use cdkd_core::plan::show::{Around, security, view};
-use cdkd_core::plan::{self, Retained};
 use cdkd_core::references::export_state::lock_of;
+use cdkd_core::render::plan::security;
 use cdkd_core::resource_types::holds_data;
+use cdkd_core::run::documents::constructs::Constructs;
 use cdkd_core::run::queue::order;
-use cdkd_core::run::reports::constructs::Constructs;
+use cdkd_core::stack_plan::losses::deletes_data;
+use cdkd_core::stack_plan::view::{Around, view};
+use cdkd_core::stack_plan::{self, Retained};
 use cdkd_core::state::Record;
 use cdkd_core::template::DeletionPolicy;
 use cdkd_core::text::{one_line, several};
@@ -370,7 +371,7 @@ impl Destroy {
             record.put_resource(ResourceAddress::borrowed(&resource.logical_id), resource.state.clone());
         }
         let listed: Vec<_> = self.retain.iter().filter_map(|id| id.parse().ok()).collect();
-        let Ok(plan) = plan::destroy(key, &record, &Retained { listed: &listed, all: self.retain_all })
+        let Ok(plan) = stack_plan::destroy(key, &record, &Retained { listed: &listed, all: self.retain_all })
         else {
             return Vec::new();
         };

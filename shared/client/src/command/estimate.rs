@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cdkd_core::address::ResourceAddress;
-use cdkd_core::plan::typical_seconds;
-use cdkd_core::run::reports::progress::Progress;
-use cdkd_core::run::reports::result::ResultView;
+use cdkd_core::render::result::ResultView;
+use cdkd_core::run::documents::progress::Progress;
 use cdkd_core::run::steps::apply::Work;
+use cdkd_core::stack_plan::typical_seconds;
 use cdkd_core::timestamp::Timestamp;
 
 /// How long steps took in earlier runs, by type and operation.

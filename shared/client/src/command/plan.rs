@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 use cdkd_core::input::options::Approval;
-use cdkd_core::plan::show::{approval, failure_as_markdown, markdown, page, security_in};
+use cdkd_core::render::plan::{failure_as_markdown, markdown, page, security_in};
+use cdkd_core::stack_plan::view::approval;
 use clap::Args;
 
 use crate::approve::level;

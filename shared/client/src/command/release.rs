@@ -9,7 +9,7 @@ use cdkd_core::address::StackPath;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::plan::{Deployed, HandBack};
+use cdkd_core::release::{Deployed, HandBack};
 use cdkd_core::schema::{is_custom, is_expanded};
 use cdkd_core::text::several;
 use clap::Args;

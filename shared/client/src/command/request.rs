@@ -16,7 +16,6 @@ use cdkd_core::input::execution::{Adoption, DeployRequest, StartDeploy};
 use cdkd_core::input::expiry::Expiry;
 use cdkd_core::input::options::{OnDataLoss, OnExportChange, OnExportRemoval};
 use cdkd_core::input::triggers::RollbackTriggers;
-use cdkd_core::state::tree;
 use clap::Args;
 use serde_json::{Map, Value, json};
 

@@ -5,8 +5,8 @@
 
 use cdkd_client::Error;
 use cdkd_core::Code;
-use cdkd_core::plan::show::StackView;
 use cdkd_core::references::abridged;
+use cdkd_core::stack_plan::view::StackView;
 
 use crate::follow::Ended;
 use crate::terminal::Terminal;

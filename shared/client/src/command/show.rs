@@ -3,9 +3,9 @@
 use cdkd_core::arn::Arn;
 use cdkd_core::assembly::automatic_output::is_automatic;
 use cdkd_core::input::execution::{Adoption, StartDeploy, StartDestroy};
-use cdkd_core::plan::Counts;
-use cdkd_core::run::reports::result::{ResultView, view};
+use cdkd_core::render::result::{ResultView, view};
 use cdkd_core::run::steps::finish::{Outcome, StackResult};
+use cdkd_core::stack_plan::Counts;
 use cdkd_core::text::{format_time, one_line};
 use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Result, StackState};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::abridged;
-use cdkd_core::references::picture::PictureView;
+use cdkd_core::render::graph::PictureView;
 use cdkd_core::run::rollback::live::PartialDeploy;
 use cdkd_core::text::one_line;
 use cdkd_core::timestamp::Timestamp;

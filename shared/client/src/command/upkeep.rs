@@ -7,7 +7,7 @@ use cdkd_core::drift::report::CheckedStack;
 use cdkd_core::garbage::CollectionSummary;
 use cdkd_core::input::execution::{StartDeploy, StartDrift, StartScrub};
 use cdkd_core::name::Region;
-use cdkd_core::run::reports::result::{OutputView, view};
+use cdkd_core::render::result::{OutputView, view};
 use cdkd_core::text::several;
 use clap::Args;
 use indicatif::DecimalBytes;

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use cdkd_client::{Client, Error, FunctionLogs, Result};
 use cdkd_core::Code;
-use cdkd_core::run::reports::result::ResultView;
+use cdkd_core::render::result::ResultView;
 
 use crate::Output;
 use crate::deploy::Deploy;

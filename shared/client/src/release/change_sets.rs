@@ -6,7 +6,7 @@ use aws_sdk_cloudformation::types::{
     ChangeAction, ChangeSetStatus, ChangeSetType, EvaluationType, ExecutionStatus, Parameter,
     RequiresRecreation, ResourceChange, ResourceChangeDetail, Stack, Tag,
 };
-use cdkd_core::plan::Deployed;
+use cdkd_core::release::Deployed;
 use serde_json::Value;
 
 use super::stack::{PAUSE, capabilities};

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::name::Region;
-use cdkd_core::plan::{self, HandBack};
+use cdkd_core::release;
+use cdkd_core::release::HandBack;
 use cdkd_core::schema;
 use cdkd_core::state::{OutputRead, Record};
 use cdkd_core::template::drawn_names::ForeignRead;
@@ -22,7 +23,7 @@ impl Client {
             by_region.entry(&plan.key.region).or_default().push((*plan, self.record(&plan.key).await?));
         }
         for stacks in by_region.values() {
-            plan::check_drawn_names(stacks, &self.foreign_reads(stacks).await?)?;
+            release::check_drawn_names(stacks, &self.foreign_reads(stacks).await?)?;
         }
         Ok(())
     }

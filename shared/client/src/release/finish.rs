@@ -2,7 +2,8 @@
 
 use aws_sdk_cloudformation::types::{ChangeAction, ResourceChange};
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
-use cdkd_core::plan::{self, Deployed, InlinePolicy};
+use cdkd_core::release;
+use cdkd_core::release::{Deployed, InlinePolicy};
 use serde_json::{Value, json};
 
 use super::change_sets::{Settings, change_set_name, refuse_replacements};
@@ -38,7 +39,7 @@ impl ReleasedStack<'_> {
         if !resources.is_empty() {
             self.import(&template, &resources).await?;
         }
-        self.set_policy(&plan::policy_after_release(&template)?).await?;
+        self.set_policy(&release::policy_after_release(&template)?).await?;
         for unused in &deployed.unused {
             let unused = self.client.released(&self.region, unused);
             if unused.wait_until_idle().await?.is_some() {

@@ -2,9 +2,9 @@
 
 use aws_sdk_cloudformation::types::{ChangeSetType, ResourceToImport};
 use cdkd_core::assembly::stack_policy::ALLOW_ALL;
-use cdkd_core::plan::{Deployed, ImportedResource};
 use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::remains::Remains;
+use cdkd_core::release::{Deployed, ImportedResource};
 use cdkd_core::template::for_cloudformation::{in_ascii, is_retained, retained};
 use cdkd_http::Failure;
 use serde_json::Value;

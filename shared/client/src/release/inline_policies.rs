@@ -1,6 +1,7 @@
 //! Keeps the permissions of inline policies while CloudFormation makes these anew.
 
-use cdkd_core::plan::{self, InlinePolicy};
+use cdkd_core::release;
+use cdkd_core::release::InlinePolicy;
 use cdkd_http::Failure;
 use serde_json::Value;
 
@@ -30,7 +31,7 @@ impl ReleasedStack<'_> {
 
     /// Deletes the copies of inline policies that CloudFormation has created again.
     pub(super) async fn delete_copies(&self, template: &Value) -> Result<()> {
-        for policy in plan::copied_policies(template) {
+        for policy in release::copied_policies(template) {
             if self.iam("Get", &policy, &policy.name).await.is_ok() {
                 self.delete_policy(&policy, &policy.name_of_copy()).await?;
             }

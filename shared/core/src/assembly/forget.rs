@@ -164,8 +164,8 @@ fn refused(logical_id: &str, why: &str, hint: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Recorded;
     use crate::references::testing::key;
+    use crate::stack_plan::Recorded;
     use crate::state::{Record, ResourceState};
     use crate::value::MASK;
 

@@ -2,13 +2,13 @@
 //!
 //! `cdkd-drift` reads each resource that is on record. A resource is compared twice:
 //!
-//! 1. [`crate::plan::live::compare`] looks for properties that the template sets, but that have another value in AWS. AWS returns many
-//!    values in another form than it was given, and [`crate::plan::live::same`] knows these forms.
+//! 1. [`crate::stack_plan::live::compare`] looks for properties that the template sets, but that have another value in AWS. AWS returns many
+//!    values in another form than it was given, and [`crate::stack_plan::live::same`] knows these forms.
 //! 2. AWS also returns properties that no template sets. The first check after a deploy [remembers](observations) them, and later
 //!    checks report what has changed since.
 //!
 //! What AWS returns may have secrets that people have typed there. So a value is only reported, and only
-//! kept, if it cannot be one ([`crate::plan::live::shown`]).
+//! kept, if it cannot be one ([`crate::stack_plan::live::shown`]).
 
 pub mod observations;
 pub mod report;

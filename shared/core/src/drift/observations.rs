@@ -9,7 +9,7 @@ use crate::digest::Digest;
 use crate::error::Result;
 use crate::format::{self, Format, Unreadable};
 use crate::name::{PhysicalId, RecordKey};
-use crate::plan::live::resource::Resource;
+use crate::stack_plan::live::resource::Resource;
 
 /// Returns the key of the document in the state bucket: `cdkd-drift/{prefix}/{stack}/{region}/observed.json`.
 pub fn place(prefix: &str, key: &RecordKey) -> String {

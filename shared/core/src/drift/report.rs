@@ -8,10 +8,10 @@ use crate::address::ResourceAddress;
 use crate::error::{Cause, Code, Error, Result};
 use crate::input::with_warnings;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::plan::live::compare::{Difference, Differences};
-use crate::plan::live::shown::HIDDEN;
 use crate::references::abridged;
 use crate::run::steps::finish::first_items;
+use crate::stack_plan::live::compare::{Difference, Differences};
+use crate::stack_plan::live::shown::HIDDEN;
 use crate::text::{one_line, several};
 
 /// How many stacks the response of an execution lists. The report has all.

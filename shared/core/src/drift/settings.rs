@@ -1,8 +1,8 @@
 //! What a handler has done to a resource is gone with it, although the resource comes back under its name.
 
 use crate::address::ResourceAddress;
-use crate::plan::identity::names;
 use crate::schema;
+use crate::stack_plan::identity::names;
 use crate::state::ResourceState;
 
 /// Returns the properties by which a custom resource names a deleted resource on which it depends.

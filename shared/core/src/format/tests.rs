@@ -115,7 +115,7 @@ fn the_documents_of_runs_open_whole() {
     check::<run::steps::finish::RunResult>();
     check::<run::steps::prepare::ForeignExports>();
     check::<run::steps::prepare::Prepared>();
-    check::<run::reports::progress::Progress>();
+    check::<run::documents::progress::Progress>();
     check::<run::steps::resolve::PlanDocument>();
     check::<drift::steps::Batch>();
     check::<drift::steps::BatchResult>();

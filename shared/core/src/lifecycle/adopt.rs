@@ -9,10 +9,6 @@ use crate::address::ResourceAddress;
 use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::name::PhysicalId;
-use crate::plan::identity::physical_resources;
-use crate::plan::live::compare::deployed;
-use crate::plan::live::imported::{unconfirmed_properties, with_found_values};
-use crate::plan::{Step, check_id_of_policy};
 use crate::protocol::call::attributes;
 use crate::provider::identifier_of_adopted;
 use crate::provider::single_resource_stack::has_to_remain;
@@ -23,6 +19,10 @@ use crate::run::documents::adoption::{ProbedAttributes, ProbedResource, warning_
 use crate::run::steps::apply::Work;
 use crate::schema;
 use crate::secrets::chance::KnownTexts;
+use crate::stack_plan::identity::physical_resources;
+use crate::stack_plan::live::compare::deployed;
+use crate::stack_plan::live::imported::{unconfirmed_properties, with_found_values};
+use crate::stack_plan::{Step, check_id_of_policy};
 use crate::state::{Origin, ResourceState};
 use crate::value::MASK;
 

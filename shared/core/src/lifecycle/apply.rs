@@ -16,11 +16,6 @@ use crate::arn::execution_name;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
-use crate::plan::live::compare::{changed_properties, compare, deployed};
-use crate::plan::live::owners::as_planned;
-use crate::plan::ownership::has_generated_id;
-use crate::plan::restoration::Restoration;
-use crate::plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Fault, Subject, choose, schema_of};
 use crate::references::remains::Address;
@@ -29,6 +24,11 @@ use crate::run::steps::apply::Work;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
+use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
+use crate::stack_plan::live::owners::as_planned;
+use crate::stack_plan::ownership::has_generated_id;
+use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::{self, Operation, Plan, Recorded, RequiredChange, Step, identity};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceState};
 use crate::template::{Resource, StackTree, ValueSources};
@@ -74,8 +74,12 @@ impl<'d> Deploy<'d> {
             engine,
             tree,
             plan,
-            new_permissions: plan::with_new_permissions(&plan.applies, &needs, options.reads_from_run),
-            new_dependencies: plan::with_new_dependencies(&plan.applies, &needs, options.reads_from_run),
+            new_permissions: stack_plan::with_new_permissions(&plan.applies, &needs, options.reads_from_run),
+            new_dependencies: stack_plan::with_new_dependencies(
+                &plan.applies,
+                &needs,
+                options.reads_from_run,
+            ),
             stabilize_later: BTreeSet::new(),
             needs,
             adoption: options.adoption,
@@ -247,13 +251,13 @@ impl<'d> Deploy<'d> {
 
         match target.required_change(&state) {
             // Only the record changes, for example for another `DeletionPolicy`.
-            RequiredChange::Same if plan::differs_on_record(&state, resource, &target.dependencies) => {
+            RequiredChange::Same if stack_plan::differs_on_record(&state, resource, &target.dependencies) => {
                 Ok(engine.change(vec![put(target.address, target.noted(&state))]).await?.did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
             RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
             RequiredChange::Replace { because } => {
-                plan::check_identity(&target.schema, &state, &target.desired, &because)?;
+                stack_plan::check_identity(&target.schema, &state, &target.desired, &because)?;
                 self.replace(step, target, &state).await
             }
         }
@@ -302,7 +306,7 @@ impl<'d> Deploy<'d> {
         }
 
         // If a fixed name prevents the replacement, the refusal of the update is the error to report.
-        plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
+        stack_plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
 
         // An earlier try of the update may have changed something.
         self.replace(step, target, engine.resource(target.address).as_ref().unwrap_or(state)).await
@@ -343,7 +347,7 @@ impl<'d> Deploy<'d> {
                 .detail("logicalId", &step.address));
         }
 
-        plan::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
+        stack_plan::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
@@ -360,9 +364,9 @@ impl<'d> Deploy<'d> {
     ) -> Result<StepEnd> {
         self.allow_replacement(step).await?;
 
-        let is_deleted_first = plan::is_deleted_first(target.policy_for_old(), old, target.type_name());
+        let is_deleted_first = stack_plan::is_deleted_first(target.policy_for_old(), old, target.type_name());
         if is_deleted_first {
-            let policy = plan::replacement_policy(target.policy_for_old(), old, target.type_name());
+            let policy = stack_plan::replacement_policy(target.policy_for_old(), old, target.type_name());
             finish!(self.engine.dispose(&RecordedResource::live(target.address, old), policy).await?.end());
         }
 
@@ -454,7 +458,8 @@ impl<'d> Deploy<'d> {
 
         let has_remained = step.before.as_ref().is_some_and(|state| Address::of(state).is_some());
         let remains = self.adoption.is_some() || has_remained && step.operation != Operation::Replace;
-        plan::check_service_only(&resource.type_name, &node, remains).map_err(|error| error.place(&place))?;
+        stack_plan::check_service_only(&resource.type_name, &node, remains)
+            .map_err(|error| error.place(&place))?;
 
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
         let is_unfinished =
@@ -465,7 +470,7 @@ impl<'d> Deploy<'d> {
             Err(reason) => return Err(not_known(&reason).place(&place)),
         };
 
-        let mut body = plan::with_stack_tags(&schema, body, &tags);
+        let mut body = stack_plan::with_stack_tags(&schema, body, &tags);
         schema::coerce(&schema, &mut body);
 
         Ok(Some(Target {
@@ -519,7 +524,7 @@ impl<'d> Deploy<'d> {
     /// Reads the attributes whose absence has made an evaluation fail. Returns whether it may succeed now.
     async fn read_attributes(&self, error: &Error) -> Result<bool> {
         let engine = self.engine;
-        let unread = plan::unread_attributes(&engine.record(), error);
+        let unread = stack_plan::unread_attributes(&engine.record(), error);
         let mut has_found = false;
         for (logical_id, name) in unread {
             let Some(state) = engine.resource(&logical_id) else { continue };

@@ -10,8 +10,6 @@ use super::host::Pending;
 use crate::address::ResourceAddress;
 use crate::error::{DIAGNOSIS, Result};
 use crate::name::{PhysicalId, ResourceType};
-use crate::plan;
-use crate::plan::identity::ResourceIdentity;
 use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
 use crate::protocol::journal::{Entry, Journal, Outcome};
 use crate::protocol::migration::provider_of_open_call;
@@ -24,6 +22,8 @@ use crate::provider::{
 use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
 use crate::services::{self, Operation};
+use crate::stack_plan;
+use crate::stack_plan::identity::ResourceIdentity;
 use crate::state::{Change, ResourceState};
 
 /// How often a read is repeated if it is throttled or not answered.
@@ -89,7 +89,7 @@ impl Engine<'_> {
             }
             request.provider = provider;
             request.versions = self.host.read_secrets(&request).await?;
-            let gives_permissions = plan::gives_permissions(&request.type_name);
+            let gives_permissions = stack_plan::gives_permissions(&request.type_name);
             let running = Running {
                 provider,
                 state: state.cloned(),

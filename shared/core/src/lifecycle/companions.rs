@@ -5,10 +5,10 @@ use super::engine::{Engine, RecordedResource};
 use super::host::Reach;
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::plan::companions::{deleted_target, on_delete, works_on};
-use crate::plan::ownership::Ownership;
-use crate::plan::{Operation, Step};
 use crate::resource_types::OnDelete;
+use crate::stack_plan::companions::{deleted_target, on_delete, works_on};
+use crate::stack_plan::ownership::Ownership;
+use crate::stack_plan::{Operation, Step};
 
 impl Engine<'_> {
     /// Notes the resources that a clean-up or a destroy deletes.

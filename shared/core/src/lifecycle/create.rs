@@ -10,9 +10,6 @@ use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::json::strings;
 use crate::name::{PhysicalId, ResourceType};
-use crate::plan::identity::{self, Described, ResourceIdentity};
-use crate::plan::ownership::{can_be_marked, has_generated_id};
-use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::rollback::pending;
 use crate::provider::ProviderKind;
@@ -20,6 +17,9 @@ use crate::references::extract::digest;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::services::{self, Operation};
+use crate::stack_plan::identity::{self, Described, ResourceIdentity};
+use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
+use crate::stack_plan::{self, Step};
 use crate::state::{Change, DeletionPolicy, Origin, ResourceState};
 
 /// The name that a resource gets if its template has none.
@@ -37,7 +37,7 @@ pub(super) fn superseded(target: &Target<'_>, old: &ResourceState) -> Change {
     let policy = if target.keeps_old {
         DeletionPolicy::Retain
     } else {
-        plan::replacement_policy(target.update_replace_policy, old, target.type_name())
+        stack_plan::replacement_policy(target.update_replace_policy, old, target.type_name())
     };
     // From now on, the policy for replacements is the one that counts.
     state.set_deletion_policy(Some(policy));
@@ -216,8 +216,9 @@ impl Engine<'_> {
             None => left.address == request.address && left.state.type_name() == request.type_name,
         };
         let mut remnants = self.waiting();
-        remnants
-            .retain(|left| left.remnant().is_some() && plan::is_deleted(&left.state) && is_in_the_way(left));
+        remnants.retain(|left| {
+            left.remnant().is_some() && stack_plan::is_deleted(&left.state) && is_in_the_way(left)
+        });
 
         for left in remnants {
             match self.throw_away(&left).await {

@@ -7,17 +7,17 @@ use super::engine::{Engine, RecordedResource, concerned, finish};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
-use crate::address::{ResourceAddress, StackPath};
+use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::plan::identity::PhysicalResource;
-use crate::plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
-use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
 use crate::provider::{Fault, Subject, choose, custom, delete_options};
 use crate::run::steps::apply::{Work, is_raised};
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::{self, Operation, deletes};
+use crate::stack_plan::identity::PhysicalResource;
+use crate::stack_plan::ownership::{self, Ownership, Remnant, can_be_marked, has_generated_id};
+use crate::stack_plan::{self, Step};
 use crate::state::tree::NESTED;
 use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;
@@ -54,14 +54,14 @@ impl Engine<'_> {
             && recorded.is_pending
         {
             return match step.operation {
-                plan::Operation::Retain => Ok(self.change(recorded.leaves()).await?.did(Work::Retain)),
+                stack_plan::Operation::Retain => Ok(self.change(recorded.leaves()).await?.did(Work::Retain)),
                 _ => Box::pin(self.let_go(&recorded, &destination)).await,
             };
         }
 
         match step.operation {
-            plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
-            plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
+            stack_plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
+            stack_plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
             // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
             _ if planned.state.type_name() == NESTED && self.has_resources_inside(address) => {
                 Ok(StepEnd::Unchanged)
@@ -119,7 +119,7 @@ impl Engine<'_> {
             }
         }
 
-        Ok(self.dispose(&left, plan::policy_of(&left.state)).await?.end())
+        Ok(self.dispose(&left, stack_plan::policy_of(&left.state)).await?.end())
     }
 
     pub(super) fn warn_that_it_stays(
@@ -140,7 +140,7 @@ impl Engine<'_> {
         policy: DeletionPolicy,
     ) -> Result<StepEnd> {
         let mut recorded = recorded.clone();
-        let is_deleted = plan::is_deleting(policy, recorded.state.type_name());
+        let is_deleted = stack_plan::is_deleting(policy, recorded.state.type_name());
 
         if is_deleted {
             finish!(Box::pin(self.hand_stage_over(&recorded.address, &recorded.state, None)).await?);
@@ -211,7 +211,7 @@ impl Engine<'_> {
             return Ok(Box::pin(self.hand_over(recorded, physical, request)).await?.did(Work::Note));
         }
 
-        if !plan::is_deleting(policy, state.type_name()) {
+        if !stack_plan::is_deleting(policy, state.type_name()) {
             if state.is_incomplete() {
                 // The physical id of the resource state may not name this part.
                 self.warn_that_it_stays(recorded, physical, "its policy retains it");

@@ -15,9 +15,9 @@ use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::plan::{Plan, Step};
 use crate::protocol::call::End;
 use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::stack_plan::{Plan, Step};
 use crate::template::StackTree;
 
 /// Ends the work of an invocation before its time is over.

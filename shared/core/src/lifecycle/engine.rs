@@ -14,13 +14,13 @@ use super::step_log::StepLog;
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::name::{PhysicalId, RecordKey};
-use crate::plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::protocol::call::{End, TimeBudget};
 use crate::protocol::journal::{Entry, Journal};
 use crate::protocol::rollback::pending;
 use crate::provider::{self, Open, Routing};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
+use crate::stack_plan::identity::{self, PhysicalResource, ResourceIdentity};
 use crate::state::{Change, Record, ResourceState};
 use crate::timestamp::Timestamp;
 

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::engine::Engine;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::provenance::fingerprint;
 use crate::protocol::call::End;
 use crate::protocol::stabilization::Stabilization;
 use crate::references::export_state::lock_of;
 use crate::references::imported::Imported;
+use crate::stack_plan::provenance::fingerprint;
 
 impl Engine<'_> {
     /// Waits until AWS has finished the resources behind the imported values. A stack must not build on one whose create may still

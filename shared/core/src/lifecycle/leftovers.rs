@@ -3,8 +3,8 @@
 use super::engine::{Engine, RecordedResource, concerned};
 use super::steps::StepEnd;
 use crate::error::{Code, Error, Result};
-use crate::plan::Step;
-use crate::plan::leftovers::release_command;
+use crate::stack_plan::Step;
+use crate::stack_plan::leftovers::release_command;
 use crate::template::DeletionPolicy;
 
 impl Engine<'_> {

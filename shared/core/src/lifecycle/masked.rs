@@ -1,4 +1,4 @@
-//! Finds out what [masked values](crate::plan::masked) stand for, so that they alone change nothing.
+//! Finds out what [masked values](crate::stack_plan::masked) stand for, so that they alone change nothing.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,12 @@ use super::engine::{Engine, all_recorded, put};
 use super::target::Target;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
-use crate::plan::masked::{assume_same, name_values, readable_masked_attributes, undecided_pointers};
-use crate::plan::masked_responses::RestoredResponse;
-use crate::plan::snapshots::{self, Capture};
-use crate::plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::provider::{Address, Subject, choose};
 use crate::secrets::comparison::{Comparison, UndecidedValue};
+use crate::stack_plan::masked::{assume_same, name_values, readable_masked_attributes, undecided_pointers};
+use crate::stack_plan::masked_responses::RestoredResponse;
+use crate::stack_plan::snapshots::{self, Capture};
+use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, Step};
 use crate::state::{Change, ResourceState};
 
 impl Deploy<'_> {
@@ -101,7 +101,7 @@ impl Deploy<'_> {
             let Some(mut snapshot) = after.resource(id) else { continue };
             let needs = snapshot.dependency_list();
             if let Some(capture) = Capture::of(&snapshot, &needs) {
-                capture.note(&mut snapshot, &after, &|id| plan::is_wanted_in(self.tree, id));
+                capture.note(&mut snapshot, &after, &|id| stack_plan::is_wanted_in(self.tree, id));
                 changes.push(put(id, snapshot));
             }
         }
@@ -230,7 +230,7 @@ fn refuse_loss(
         if matches!(change.required(), RequiredChange::Replace { .. }) {
             return Some("replace the resource");
         }
-        plan::changed_generator(target.type_name(), before, desired).map(|_| "generate a new secret")
+        stack_plan::changed_generator(target.type_name(), before, desired).map(|_| "generate a new secret")
     };
 
     let before = target.before(state);

@@ -6,9 +6,9 @@ use crate::address::ResourceAddress;
 use crate::error::Error;
 use crate::json;
 use crate::name::RecordKey;
-use crate::plan::restoration::Earlier;
-use crate::plan::{Plan, Step};
 use crate::references::export_state::lock_of;
+use crate::stack_plan::restoration::Earlier;
+use crate::stack_plan::{Plan, Step};
 use crate::state::{Record, ResourceState};
 
 /// How many resources are read at most.

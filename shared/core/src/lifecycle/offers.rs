@@ -10,12 +10,12 @@ use super::steps::StepEnd;
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::name::ExportName;
-use crate::plan::Step;
-use crate::plan::provenance::Tracer;
 use crate::references::exports::{self, Published};
 use crate::run::steps::apply::is_raised;
 use crate::run::steps::resolve::outputs_without_values;
 use crate::schedule::reachable;
+use crate::stack_plan::Step;
+use crate::stack_plan::provenance::Tracer;
 use crate::template::OutputValue;
 
 pub(super) struct Offers<'d> {

@@ -14,8 +14,6 @@ use super::undo::{Rollback, UndoScope, is_slow_create};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
-use crate::plan::restoration::Restoration;
-use crate::plan::{self, Plan, Step};
 use crate::protocol::call::End;
 use crate::protocol::journal::{Entry, UndoneRun};
 use crate::resource_types::facts;
@@ -23,6 +21,8 @@ use crate::run::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
 use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
 use crate::safeguard::Safeguard;
+use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::{self, Plan, Step};
 use crate::state::tree::unfinished_resources;
 use crate::template::macros::{Expansion, MacroCheck};
 use crate::template::{StackTree, exported_resources};
@@ -145,7 +145,9 @@ impl Engine<'_> {
         self.dispensable.take();
 
         match applied {
-            Ok(End::Done) => Ok(Worked::Done { deletes: plan::deletes_in(tree, &self.record())?.len() }),
+            Ok(End::Done) => {
+                Ok(Worked::Done { deletes: stack_plan::deletes_in(tree, &self.record())?.len() })
+            }
             Ok(End::Unfinished) => Ok(Worked::Unfinished { deletes: 0 }),
             Err(error) => self.handle_failure(plan, options, error).await,
         }
@@ -222,7 +224,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
-        let needs_by_step = plan::early_needs(&plan.applies, |address| tree.depends_on(address));
+        let needs_by_step = stack_plan::early_needs(&plan.applies, |address| tree.depends_on(address));
 
         // Unless the run waits for everything, some resources may still be stabilizing when it ends.
         let mut stabilize_later = BTreeSet::new();
@@ -234,7 +236,7 @@ impl Engine<'_> {
             } else {
                 BTreeSet::new()
             };
-            stabilize_later = plan::stabilize_later(&plan.applies, &needs_by_step, &awaited);
+            stabilize_later = stack_plan::stabilize_later(&plan.applies, &needs_by_step, &awaited);
         }
         let deploy = Deploy { stabilize_later, ..Deploy::new(self, tree, plan, options)? };
 

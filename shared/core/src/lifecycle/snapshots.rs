@@ -7,15 +7,15 @@ use super::steps::StepEnd;
 use super::target::Target;
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::plan::pins::Pins;
-use crate::plan::snapshots::{Capture, has_leftovers, has_sources};
-use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
 use crate::provider::Fault;
 use crate::resource_types::snapshot;
 use crate::run::retired_exports;
 use crate::run::steps::apply::{Work, is_raised};
 use crate::services::lambda_version::names_other_version;
+use crate::stack_plan::pins::Pins;
+use crate::stack_plan::snapshots::{Capture, has_leftovers, has_sources};
+use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::ResourceState;
 use crate::template::{StackTree, exported_resources};
 
@@ -23,7 +23,7 @@ impl Deploy<'_> {
     /// Notes in the resource state of a snapshot what it captures now. Other resource states stay as they are.
     pub(super) fn note_sources(&self, target: &Target<'_>, state: &mut ResourceState) {
         if let Some(capture) = Capture::of(state, &target.dependencies) {
-            capture.note(state, &self.engine.record(), &|id| plan::is_wanted_in(self.tree, id));
+            capture.note(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id));
         }
     }
 
@@ -56,7 +56,7 @@ impl Deploy<'_> {
     /// Whether a resource state is that of a snapshot which shows an earlier state of its sources.
     pub(super) fn is_outdated(&self, target: &Target<'_>, state: &ResourceState) -> bool {
         Capture::of(state, &target.dependencies).is_some_and(|capture| {
-            capture.differs(state, &self.engine.record(), &|id| plan::is_wanted_in(self.tree, id))
+            capture.differs(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id))
         })
     }
 
@@ -85,7 +85,7 @@ impl Deploy<'_> {
             Err(error)
                 if Fault::of(&error) == Fault::AlreadyExists
                     && !names_other_version(error.message(), state.id())
-                    && target.required_change(state) == plan::RequiredChange::Same =>
+                    && target.required_change(state) == stack_plan::RequiredChange::Same =>
             {
                 let mut state = target.noted(state);
                 self.note_sources(target, &mut state);
@@ -106,7 +106,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
         let deletes = || {
-            let mut deletes = plan::deletes_in(tree, &self.record())?;
+            let mut deletes = stack_plan::deletes_in(tree, &self.record())?;
             retired_exports::keep_as_planned(&mut deletes, plan);
             plan.spared_leftovers.apply(&mut deletes);
             if let Some(restoration) = options.restoration {
@@ -161,7 +161,7 @@ impl Engine<'_> {
                     && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
             })
         };
-        let mut again = plan::build(tree, &self.record(), &plan.imports, &[])?;
+        let mut again = stack_plan::build(tree, &self.record(), &plan.imports, &[])?;
         again.applies.retain(|step| {
             let follows = || needs.get(&step.id).into_iter().flatten().any(|need| is_renewed(need));
             is_renewed(&step.id) || step.operation == Operation::Update && !step.may_replace && follows()

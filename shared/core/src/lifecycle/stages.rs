@@ -8,11 +8,11 @@ use super::host::Reach;
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::name::{PhysicalId, RecordKey};
-use crate::plan::{self, Step};
 use crate::protocol::call::{End, Request};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
+use crate::stack_plan::{self, Step};
 use crate::state::{Record, ResourceState};
 
 /// Returns the type and the identifier of the stage that the create of a resource takes.
@@ -43,9 +43,11 @@ impl Engine<'_> {
     pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
         // None of these may get a stage.
         self.expect_removals(deletes.iter());
-        for step in deletes.iter().filter(|step| step.operation == plan::Operation::Retain) {
-            if let Some(state) =
-                step.before.as_ref().filter(|state| served_stage(state).is_some() && !plan::is_deleted(state))
+        for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
+            if let Some(state) = step
+                .before
+                .as_ref()
+                .filter(|state| served_stage(state).is_some() && !stack_plan::is_deleted(state))
             {
                 finish!(self.recover_calls(&step.address, true).await?);
                 finish!(self.hand_stage_over(&step.address, state, None).await?);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::engine::Engine;
 use crate::address::ResourceAddress;
-use crate::run::reports::progress::Progress;
+use crate::run::documents::progress::Progress;
 use crate::run::steps::apply::{DoneStep, PlannedStep, Work};
 use crate::schedule::Schedule;
 use crate::timestamp::{Timestamp, millis};

@@ -1,5 +1,5 @@
 //! Takes an earlier resource into use again instead of creating one. It may wait for its delete, be
-//! [retained](crate::plan::retained), or be the one that a [rollback](crate::plan::restoration) names.
+//! [retained](crate::stack_plan::retained), or be the one that a [rollback](crate::stack_plan::restoration) names.
 
 use serde_json::Value;
 
@@ -10,18 +10,18 @@ use super::host::Reach;
 use super::stages::served_stage;
 use super::target::Target;
 use crate::error::{Code, Error, Result};
-use crate::name::{PhysicalId, RecordKey};
-use crate::plan::live::compare::{changed_properties, compare, deployed};
-use crate::plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
-use crate::plan::restoration::{Earlier, no_longer_fits};
-use crate::plan::retained::{attachments, is_on_record};
-use crate::plan::{RequiredChange, Step, identity};
+use crate::name::RecordKey;
 use crate::protocol::call::{End, attributes};
 use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::services::lambda_version::{equal_version, number_of};
+use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
+use crate::stack_plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
+use crate::stack_plan::restoration::{Earlier, no_longer_fits};
+use crate::stack_plan::retained::{attachments, is_on_record};
+use crate::stack_plan::{RequiredChange, Step, identity};
 use crate::state::{DeletionPolicy, ResourceState};
 
 /// An earlier resource that exists, and that is still the stack's own.

@@ -9,13 +9,13 @@ use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::json;
 use crate::name::{PhysicalId, ResourceType};
-use crate::plan::{self, PropertyChange, RequiredChange};
 use crate::protocol::call::Request;
 use crate::provider::{ProviderKind, Subject, choose, schema_of};
 use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
+use crate::stack_plan::{self, PropertyChange, RequiredChange};
 use crate::state::{Change, ProvisionedBy, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
@@ -51,7 +51,7 @@ pub(super) struct Target<'a> {
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
     pub keeps_old: bool,
-    /// Whether the properties are those of an earlier deploy, so that what is [irreversible](plan::irreversible) may stay.
+    /// Whether the properties are those of an earlier deploy, so that what is [irreversible](stack_plan::irreversible) may stay.
     pub goes_back: bool,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Target<'a> {
 
     /// Returns the properties of a resource state, as they are compared with the desired ones.
     pub fn before(&self, state: &ResourceState) -> Value {
-        plan::comparable(state, &self.node()).into_owned()
+        stack_plan::comparable(state, &self.node()).into_owned()
     }
 
     /// Decides what has to be done with a resource on record.
@@ -166,7 +166,7 @@ impl<'a> Target<'a> {
         state.change_own(|own| own.residue.set(None));
         if let Some(restored) = self.restores {
             state.set_rank(restored.rank());
-            let kept = plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
+            let kept = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
             if before.stack().is_none() {
                 state.change_own(|own| own.residue.set_items(kept));
             }

@@ -5,13 +5,13 @@ use serde_json::Value;
 use super::engine::{Engine, put};
 use super::target::Target;
 use crate::error::{Error, Result};
-use crate::plan::update_route::{self, Route, deviating_properties, falls_back, fits_template};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::journal::Outcome;
 use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
 use crate::provider::{Intent, ProviderKind};
 use crate::schema;
 use crate::services::Operation;
+use crate::stack_plan::update_route::{self, Route, deviating_properties, falls_back, fits_template};
 use crate::state::ResourceState;
 
 /// One update of a resource.

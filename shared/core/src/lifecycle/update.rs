@@ -9,15 +9,15 @@ use super::engine::{Engine, finish, put};
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
 use crate::error::Result;
-use crate::plan::irreversible;
 use crate::protocol::call::{End, Request};
 use crate::provider::{ProviderKind, Subject, choose, custom};
 use crate::resource_types::{IntermediateState, facts};
 use crate::safeguard::Safeguard;
 use crate::services::Operation;
+use crate::stack_plan::irreversible;
 use crate::state::{Change, ResourceState};
 use crate::value::GeneratedSecret;
-use crate::{plan, schema};
+use crate::{schema, stack_plan};
 
 /// The time between two looks at the indexes of a table.
 const INDEX_POLL: Duration = Duration::from_secs(2);
@@ -34,12 +34,12 @@ impl Target<'_> {
 
     /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
-        let mut patch = plan::patch(&self.schema, &self.before(state), &self.desired);
-        plan::refresh_secrets(&self.schema, &self.node(), &mut patch);
+        let mut patch = stack_plan::patch(&self.schema, &self.before(state), &self.desired);
+        stack_plan::refresh_secrets(&self.schema, &self.node(), &mut patch);
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
             let name = schema::patched(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {
-                operation["value"] = plan::updatable(&self.schema, &name, value);
+                operation["value"] = stack_plan::updatable(&self.schema, &name, value);
             }
         }
         self.drop_unknown_secrets(state, &mut patch);
@@ -66,11 +66,11 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
     }
 
     // Cloud Control sets lists as a whole. The other providers change only the items that differ from those on record.
-    plan::changes_shared_list(target.type_name(), patch)
-        || plan::changes_tags(&target.schema, patch)
-        || plan::has_refused_echoes(target.type_name())
+    stack_plan::changes_shared_list(target.type_name(), patch)
+        || stack_plan::changes_tags(&target.schema, patch)
+        || stack_plan::has_refused_echoes(target.type_name())
         || irreversible::sets_any(target.type_name(), patch)
-        || plan::depends_on_model(&target.schema, patch)
+        || stack_plan::depends_on_model(&target.schema, patch)
 }
 
 impl Engine<'_> {
@@ -203,17 +203,17 @@ impl Engine<'_> {
         patch: &mut Vec<Value>,
     ) -> Result<()> {
         self.drop_irreversible(target, state, live, patch);
-        plan::complete_patch(&target.schema, live, &target.body, patch);
+        stack_plan::complete_patch(&target.schema, live, &target.body, patch);
         target.drop_unknown_secrets(state, patch);
         if patch.is_empty() {
             return Ok(());
         }
 
-        plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
+        stack_plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
         if Safeguard::KeepForeignTags.is_on() {
-            plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)?;
+            stack_plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)?;
         }
-        plan::keep_items_of_others(state, live, patch)
+        stack_plan::keep_items_of_others(state, live, patch)
     }
 
     /// Drops what AWS cannot take back, unless a new template asks for just that.

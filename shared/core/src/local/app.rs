@@ -12,7 +12,7 @@ use crate::assembly::selection;
 use crate::assets::table::{AssetRedirections, DeployTarget, Storage, keys};
 use crate::error::Result;
 use crate::name::{Account, ExportName, RecordKey, Region};
-use crate::plan::Recorded;
+use crate::stack_plan::Recorded;
 use crate::state::Record;
 use crate::template::partial::{evaluate, known_conditions, known_parameters, unknown};
 use crate::template::{

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::format::Format;
 use crate::name::RecordKey;
-use crate::plan::identity::ResourceIdentity;
+use crate::stack_plan::identity::ResourceIdentity;
 
 /// Who is about to create a physical resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use crate::address::ResourceAddress;
-use crate::plan::identity::{identities, is_other_type_of};
 use crate::schedule::reachable;
 use crate::schema::is_expanded;
+use crate::stack_plan::identity::{identities, is_other_type_of};
 use crate::state::{PendingDelete, Record, ResourceState};
 
 /// A step of a rollback.

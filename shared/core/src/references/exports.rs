@@ -17,7 +17,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, LogicalId};
 use crate::secrets::placeholders;
-use crate::state::{Provenances, Record, tree};
+use crate::state::{Provenances, Record};
 use crate::template::{ChangeLikelihood, OutputValue};
 use crate::value::{Node, same};
 
@@ -336,9 +336,9 @@ pub fn difference(
 mod tests {
     use super::super::testing::{producer, record, record_of};
     use super::*;
-    use crate::plan::{Operation, Phase, Recorded, Step};
     use crate::provider::ProviderKind;
     use crate::references::contains_name;
+    use crate::stack_plan::{Operation, Phase, Recorded, Step};
     use crate::state::{PendingDelete, ResourceState};
     use crate::template::{
         self, DeletionPolicy, NoImports, ParameterSources, PseudoParameters, Scope, Template,

@@ -282,7 +282,7 @@ fn is_true(flag: &bool) -> bool {
 
 /// Serializes the reads of an extract. Extracts with an error are never stored.
 mod reads {
-    use indexmap::IndexMap;
+
     use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
 
     use super::Reads;

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use crate::address::ResourceAddress;
-use crate::name::{ExportName, ResourceType};
+use crate::name::ResourceType;
 use crate::resource_types::holds_data;
 use crate::schema;
 use crate::state::tree::NESTED;

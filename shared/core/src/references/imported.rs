@@ -10,7 +10,7 @@ use super::export_state::lock_of;
 use super::extract::digest;
 use super::imports::Reads;
 use super::resolve::FoundValue;
-use crate::address::{ResourceAddress, split_parent};
+use crate::address::split_parent;
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{ExportName, RecordKey, Region, RoleArn, StackName};
 use crate::state::{CfnImport, CfnOutputRead, Dependency, Import, Provenance, Record};

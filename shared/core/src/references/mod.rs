@@ -11,7 +11,7 @@
 //! wherever it is by now.
 //!
 //! [`extract`] reduces a record to its references, for code that reads many records. [`index`] gives a hint
-//! where an export is. [`picture`] shows all references to people. [`proxy`] lets CloudFormation take part,
+//! where an export is. [`proxy`] lets CloudFormation take part,
 //! and [`foreign_readers`] finds its stacks that read outputs.
 //!
 //! Nothing here reads or writes objects: functions get records, and return decisions and changed records.
@@ -28,7 +28,6 @@ pub mod imported;
 pub mod imports;
 pub mod index;
 pub mod origins;
-pub mod picture;
 pub mod planned_stacks;
 pub mod proxy;
 pub mod read_values;

@@ -140,7 +140,7 @@ impl Scan {
 
 /// Returns the warning about records below version 4, if there are any. `subject` is its beginning, such as
 /// "what these import".
-pub(super) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
+pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
     let names: Vec<String> = records.iter().map(ToString::to_string).collect();
     (!names.is_empty()).then(|| {
         let names = abridged(&names, 20, ", ");

@@ -136,7 +136,7 @@ const ALLOWED: &[(&str, &str)] = &[
     // A hint gives it as an example.
     ("shared/core/src/provider/choice.rs", "AWS::Lambda::Function"),
     // cdkd writes these resources into templates of its own.
-    ("shared/core/src/plan/release.rs", "AWS::CloudFormation::WaitConditionHandle"),
+    ("shared/core/src/release/mod.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/references/proxy.rs", "AWS::CloudFormation::WaitConditionHandle"),
     ("shared/core/src/provider/single_resource_stack.rs", "AWS::SecretsManager::Secret"),
     // These write templates for CloudFormation.

@@ -22,7 +22,7 @@ use crate::assets::table::AssetRedirections;
 use crate::digest::Digest;
 use crate::format::{self, Format};
 use crate::input::options::is_default;
-use crate::name::{LogicalId, RoleArn};
+use crate::name::RoleArn;
 use crate::resource_types::facts;
 use crate::state::tree::NESTED;
 use crate::state::{AppMembership, ProxySettings};

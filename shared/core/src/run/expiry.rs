@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::digest::Digest;
 use crate::input::execution::StartDestroy;
 use crate::name::RecordKey;
-use crate::plan::is_deleted;
 use crate::references::edges::{Edges, Extract};
 use crate::references::export_state::lock_of;
 use crate::references::{abridged, readers, scan};
+use crate::stack_plan::is_deleted;
 use crate::state::{Deploy, Record};
 use crate::timestamp::Timestamp;
 

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::name::RecordKey;
-use crate::plan::{self, Exposure, Plan, Retained};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::export_state;
 use crate::references::imports::{Reads, RecordAction, Save, record_imports};
 use crate::references::removed::RemovedResources;
 use crate::run::steps::begin::{Begun, note_deploy};
 use crate::run::steps::resolve::Planned;
+use crate::stack_plan::{self, Exposure, Plan, Retained};
 use crate::state::stack_records::StackRecords;
 use crate::state::tree::{self};
 use crate::state::{Change, Record};
@@ -84,7 +84,8 @@ pub fn destroy_intent(
     if states.any(|(_, state)| exposure.covers(state)) {
         let record = StackRecords::new(key, records.clone()).record;
         // A destroy that cannot be planned deletes nothing, and says why in its own step.
-        let mut deletes = plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
+        let mut deletes =
+            stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
         exposure.mark(&mut deletes);
         removed = RemovedResources::exposed(&deletes, &record);
     }

@@ -20,7 +20,7 @@
 //! | [`steps::commit`], [`steps::abort`] | `ended.json` | the final records of a stack, and its summary |
 //! | [`steps::finish`] | `result.json` | the outcome of the run, and the output of its execution |
 //!
-//! [`plan`] makes and judges the plan of a whole run, from the [plans of its stacks](crate::plan). The other modules have one feature
+//! [`plan`] makes and judges the plan of a whole run, from the [plans of its stacks](crate::stack_plan). The other modules have one feature
 //! each, such as [`rollback`], [`moves`] or [`pruning`].
 //!
 //! Nothing here calls AWS. The functions carry the decisions out, and so does the model checker in `tests/model`.
@@ -39,7 +39,6 @@ pub mod proxy_stack;
 pub mod pruning;
 pub mod queue;
 pub mod redeploy;
-pub mod reports;
 pub mod retired_exports;
 pub mod rewritten_parameters;
 pub mod rollback;

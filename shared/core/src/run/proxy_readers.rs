@@ -3,10 +3,10 @@
 use super::proxy_stack::is_secret;
 use crate::address::StackPath;
 use crate::error::Result;
-use crate::plan::Plan;
 use crate::references::exports::OutputEntries;
 use crate::references::removed::RemovedResources;
 use crate::run::steps::resolve::UnplannedStack;
+use crate::stack_plan::Plan;
 use crate::state::ProxySettings;
 
 impl UnplannedStack {

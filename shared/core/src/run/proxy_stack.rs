@@ -2,13 +2,13 @@
 
 use crate::error::{Code, Error, Result};
 use crate::name::ExportName;
-use crate::plan::Plan;
-use crate::plan::provenance::fingerprint;
 use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::exports::OutputEntry;
 use crate::references::origins;
 use crate::references::proxy::{self, ProxyPlan};
 use crate::run::steps::resolve::{Planned, UnplannedStack, before};
+use crate::stack_plan::Plan;
+use crate::stack_plan::provenance::fingerprint;
 use crate::template::Template;
 
 pub(super) fn is_secret(entry: &OutputEntry) -> bool {

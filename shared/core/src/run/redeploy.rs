@@ -4,14 +4,14 @@
 use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::leftovers::{SparedLeftovers, stuck};
-use crate::plan::revert::change_beyond_drift;
-use crate::plan::{Operation, Plan, Step};
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
 use crate::run::documents::saved_plan::with_changed_stack;
 use crate::run::plan::StackReason;
 use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::stack_plan::leftovers::{SparedLeftovers, stuck};
+use crate::stack_plan::revert::change_beyond_drift;
+use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::Record;
 use crate::state::tree::NESTED;
 use crate::template::Template;

@@ -13,7 +13,6 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::forget::forgotten;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
-use crate::plan::{Operation, Plan, Step, is_wanted_in};
 use crate::references::export_state::{self, lock_of};
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
@@ -23,6 +22,7 @@ use crate::references::removed::RemovedResources;
 use crate::references::scan::Consumer;
 use crate::run::steps::resolve::{UnplannedStack, before};
 use crate::schedule::reachable;
+use crate::stack_plan::{Operation, Plan, Step, is_wanted_in};
 use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::StackTree;
 
@@ -301,8 +301,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::plan;
     use crate::references::testing::{key, record};
+    use crate::stack_plan;
 
     #[test]
     fn e46_a_stack_that_retires_an_export_goes_on_importing() {
@@ -329,7 +329,7 @@ mod tests {
             "Stays": resource_state(&[]), "Policy": resource_state(&["Stays"]), "Apart": resource_state(&[]),
         });
         let record = record("Net", json!({ "resources": states }));
-        let mut deletes = plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
+        let mut deletes = stack_plan::deletes(&key("Net"), &record, |id| id == "Stays").unwrap();
         let mut kept = keep(&mut deletes, &["Subnet".into(), "Stays".into()].into());
         kept.sort();
         assert_eq!(kept, ["Association", "Subnet", "Table", "Vpc"]);

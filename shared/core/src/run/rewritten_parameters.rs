@@ -7,9 +7,9 @@ use serde_json::Value;
 use super::stack::StackInputs;
 use crate::error::{Code, Error, Result};
 use crate::json;
-use crate::plan::masked::undecided_pointers;
 use crate::revision::Revision;
 use crate::secrets::pattern::Pattern;
+use crate::stack_plan::masked::undecided_pointers;
 use crate::state::Record;
 use crate::template::parse_document;
 

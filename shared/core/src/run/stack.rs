@@ -8,9 +8,9 @@ use serde_json::{Map, Value};
 use crate::address::StackPath;
 use crate::error::Result;
 use crate::name::{Account, LogicalId, RecordKey};
-use crate::plan::Plan;
 use crate::revision::Revision;
 use crate::run::documents::config::StackConfig;
+use crate::stack_plan::Plan;
 use crate::state::{ProxySettings, Record};
 use crate::template::{
     self, BoundParameters, Lookups, NestedStack, ParameterSources, PseudoParameters, RootStack, StackTree,

@@ -9,8 +9,8 @@ use crate::input::selection::Selection;
 use crate::name::{RecordKey, Region, StackName};
 use crate::references::export_state::lock_of;
 use crate::run::Document as _;
-use crate::run::reports::progress::Progress;
-use crate::run::reports::timeline;
+use crate::run::documents::progress::Progress;
+use crate::run::steps::finish::TIMELINE;
 use crate::timestamp::Timestamp;
 
 /// How many versions of objects one batch has at most, unless a single stack has more.
@@ -103,7 +103,7 @@ impl Kind {
         let run = (*parts.first()?).to_owned();
         match parts.as_slice() {
             // What this function has written itself, and what has only names, types and times.
-            [_, "scrub", ..] | [_, timeline::NAME] | [_, _, _, Progress::NAME] => None,
+            [_, "scrub", ..] | [_, TIMELINE] | [_, _, _, Progress::NAME] => None,
             [_, "templates" | "rewritten", region, template] => {
                 let stack = RecordKey::parse(template.strip_suffix(".json")?, region).ok()?;
                 Some(Self::StackOfRun { run, stack })

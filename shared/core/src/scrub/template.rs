@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::assembly::selection;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::name::{Account, ExportName, RecordKey};
-use crate::plan::Recorded;
 use crate::secrets::dynamic_reference::{DynamicReference, HEAD, find_all};
+use crate::stack_plan::Recorded;
 use crate::state::Record;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::template::{

@@ -538,7 +538,7 @@ mod tests {
             (state.deletion_policy(), state.update_replace_policy()),
             (Some(DeletionPolicy::Retain), None)
         );
-        assert!(!crate::plan::is_deleted(&state));
+        assert!(!crate::stack_plan::is_deleted(&state));
         assert_eq!(state.to_value(), stored);
         let place =
             crate::state::ResourceLocation { stack: "Other".parse().unwrap(), logical_id: "Q".into() };

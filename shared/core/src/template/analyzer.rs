@@ -8,7 +8,7 @@ use super::path::Path;
 use super::reads::CrossStackCall;
 use super::{PseudoParameters, Template, holds};
 use crate::error::{Code, Error};
-use crate::name::{ExportName, LogicalId};
+use crate::name::LogicalId;
 use crate::secrets::{dynamic_reference, reference};
 
 /// The part of a template that contains an expression. It decides what the expression may refer to.

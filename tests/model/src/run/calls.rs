@@ -4,7 +4,7 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::protocol::call::{Request, TimeBudget};
 use cdkd_core::schema;
 use cdkd_core::services::Operation;
-use cdkd_core::state::tree::{self, NESTED};
+use cdkd_core::state::tree::NESTED;
 use cdkd_core::state::{Change, PendingDelete, ResourceState};
 use cdkd_core::timestamp::Timestamp;
 use serde_json::{Value, json};

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::name::{ExportName, RecordKey};
-use cdkd_core::plan::Retained;
 use cdkd_core::protocol::call::{Call, Recover};
 use cdkd_core::protocol::fence::{Append, Close, Enter, JournalRemainder, TakeOver};
 use cdkd_core::protocol::handshake::HandshakeResult;
@@ -30,9 +29,10 @@ use cdkd_core::run::steps::abort::{Keep, StackProgress, UnfinishedState, abort_a
 use cdkd_core::run::steps::begin::Begun;
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::steps::resolve::{Planned, Resolved};
+use cdkd_core::stack_plan::Retained;
+use cdkd_core::state::Record;
 use cdkd_core::state::lock::LockOwner;
 use cdkd_core::state::stack_records::{StackRecords, Write};
-use cdkd_core::state::{Record, tree};
 use cdkd_core::{Code, Error, Kind};
 
 use crate::machine::{Far, Output, Work};

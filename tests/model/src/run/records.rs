@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::error::TemplateLocation;
-use cdkd_core::plan::provenance::fingerprint;
-use cdkd_core::plan::{self, Exposure, Operation, Phase, Plan, Step};
 use cdkd_core::protocol::journal::{self, Entry};
 use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::provider::ProviderKind;
@@ -27,6 +25,8 @@ use cdkd_core::run::steps::prepare::{PreparedStack, held};
 use cdkd_core::run::steps::publish::{self, Evaluation, StackEvaluation};
 use cdkd_core::run::steps::resolve::{Planned, StackChanges, before};
 use cdkd_core::run::{intent, retired_exports};
+use cdkd_core::stack_plan::provenance::fingerprint;
+use cdkd_core::stack_plan::{self, Exposure, Operation, Phase, Plan, Step};
 use cdkd_core::state::stack_records::{StackRecords, Write};
 use cdkd_core::state::tree::{self, NESTED};
 use cdkd_core::state::{Change, Deploy, Provenance, Record, ResourceState, RetiredExports};
@@ -315,7 +315,7 @@ impl Run {
             state.clone().filter(|state| template.queue.is_some() && template.queue != version(state));
         let retired = self.retired(world, &records.record);
         let mut deletes =
-            plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
+            stack_plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
         retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
         Exposure::of(records.own().map(|(_, record)| record)).mark(&mut deletes);

@@ -8,7 +8,6 @@ use cdkd_core::references::export_state::conflicts;
 use cdkd_core::references::extract::RecordReferences;
 use cdkd_core::references::{dependents, scan};
 use cdkd_core::state::lock::Liveness;
-use cdkd_core::state::tree;
 use cdkd_core::{Code, Error};
 
 use super::{Run, Step};

@@ -7,14 +7,14 @@ use crate::lifecycle::engine::{RecordedResource, finish};
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
-use crate::plan::companions::deleted_target;
-use crate::plan::{self, Operation, Step};
 use crate::protocol::call::End;
 use crate::protocol::rollback::pending;
 use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::run::steps::apply::Work;
 use crate::schedule::reachable;
+use crate::stack_plan::companions::deleted_target;
+use crate::stack_plan::{self, Operation, Step};
 use crate::state::tree::NESTED;
 use crate::state::{Record, Remnant, ResourceState};
 use crate::template::DeletionPolicy;
@@ -81,10 +81,10 @@ impl Rollback<'_> {
             }
         }
 
-        let mut deletes = plan::deletes(&self.plan.key, &created, |_| false)?;
+        let mut deletes = stack_plan::deletes(&self.plan.key, &created, |_| false)?;
         for step in &mut deletes {
             let is_deleted = match &step.before {
-                Some(state) if step.id != step.address => plan::is_deleted(state),
+                Some(state) if step.id != step.address => stack_plan::is_deleted(state),
                 _ => self.doomed(self.plan.step(&step.id)?).is_some(),
             };
             step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };
@@ -147,7 +147,7 @@ impl Rollback<'_> {
             own.state.change_own(|own| own.remnant.set(Some(Remnant::Proven)));
             engine.change(own.becomes(own.state.clone())).await?;
         }
-        engine.dispose(&own, plan::policy_of(&own.state)).await
+        engine.dispose(&own, stack_plan::policy_of(&own.state)).await
     }
 
     pub(super) async fn undo_create(

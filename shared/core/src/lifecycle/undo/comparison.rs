@@ -3,10 +3,10 @@
 use super::{Rollback, changed_generator};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
-use crate::plan::live::imported::can_be_recorded;
-use crate::plan::{self, Step};
 use crate::provider::{Subject, choose};
 use crate::schema;
+use crate::stack_plan::live::imported::can_be_recorded;
+use crate::stack_plan::{self, Step};
 use crate::state::ResourceState;
 
 impl Rollback<'_> {
@@ -29,8 +29,9 @@ impl Rollback<'_> {
     fn difference(&self, step: &Step) -> Option<Error> {
         let id = &step.id;
         let added = self.added_deletes(id);
-        let left =
-            added.iter().find(|recorded| recorded.remnant().is_some() && plan::is_deleted(&recorded.state));
+        let left = added
+            .iter()
+            .find(|recorded| recorded.remnant().is_some() && stack_plan::is_deleted(&recorded.state));
         let difference = if let Some(left) = left {
             format!("has left `{}` in AWS", left.state.id())
         } else if self.engine.has_open_call(id) {

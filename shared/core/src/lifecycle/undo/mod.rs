@@ -12,10 +12,10 @@ use super::engine::{Engine, RecordedResource, all_recorded, finish};
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
-use crate::plan::restoration::Restoration;
-use crate::plan::{self, Operation, Plan, Step};
 use crate::protocol::call::End;
 use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::stack_plan::restoration::Restoration;
+use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::{Change, ResourceState};
 
 /// The seconds from which a create is not awaited before the earlier version is restored.
@@ -46,7 +46,7 @@ pub(super) struct Rollback<'r> {
 
 /// Whether a step creates a resource that takes long, and whose end cannot matter to the earlier version.
 pub(super) fn is_slow_create(step: &Step) -> bool {
-    step.operation == Operation::Create && plan::typical_seconds(&step.type_name) >= SLOW_CREATE
+    step.operation == Operation::Create && stack_plan::typical_seconds(&step.type_name) >= SLOW_CREATE
 }
 
 /// Moves an ordinary failure to `errors`, because a rollback does as much as it can.
@@ -193,7 +193,7 @@ impl<'r> Rollback<'r> {
         let before = self.plan.step(address)?.before.as_ref();
         let is_retained = |left: &&RecordedResource| {
             left.remnant().is_none()
-                && !plan::is_deleted(&left.state)
+                && !stack_plan::is_deleted(&left.state)
                 && before.is_some_and(|old| !old.is_same_resource(&left.state))
         };
         for left in self.added_deletes(address).iter().filter(is_retained) {
@@ -216,7 +216,7 @@ impl<'r> Rollback<'r> {
 }
 
 fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {
-    plan::changed_generator(now.type_name(), now.properties(), before.properties())
+    stack_plan::changed_generator(now.type_name(), now.properties(), before.properties())
 }
 
 /// Returns the resource state with which a resource waited for its delete before the run.

@@ -10,14 +10,14 @@ use crate::lifecycle::engine::{RecordedResource, concerned, finish, put};
 use crate::lifecycle::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
-use crate::plan::restoration::Earlier;
-use crate::plan::{self, Operation};
 use crate::protocol::call::End;
 use crate::protocol::rollback::{self, Undo, pending};
 use crate::provider::{Subject, choose};
 use crate::run::steps::apply::{OtherSteps, Work};
 use crate::safeguard::Safeguard;
 use crate::schema;
+use crate::stack_plan::restoration::Earlier;
+use crate::stack_plan::{self, Operation};
 use crate::state::tree::NESTED;
 use crate::state::{self, Change, Record, Remnant, ResourceState};
 use crate::template::DeletionPolicy;
@@ -177,7 +177,7 @@ impl Rollback<'_> {
         let replace_policy = replacement.update_replace_policy();
         let is_gone = waiting.is_none()
             && (before.is_doubtful()
-                || plan::is_deleted_first(replace_policy, before, replacement.type_name()));
+                || stack_plan::is_deleted_first(replace_policy, before, replacement.type_name()));
         if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
             // The create has changed the resource that was there (requirement P8).
             return self.restore(address, before).await;
@@ -240,7 +240,7 @@ impl Rollback<'_> {
 
         if is_shared {
             let left = RecordedResource::pending(&logical_id, &state);
-            finish!(self.engine.dispose(&left, plan::policy_of(&state)).await?.end());
+            finish!(self.engine.dispose(&left, stack_plan::policy_of(&state)).await?.end());
         }
         Ok(StepEnd::Did(Work::Restore))
     }

@@ -19,7 +19,7 @@ use crate::schedule::backoff;
 use crate::services::Operation;
 use crate::state::{Change, PendingDelete};
 use crate::timestamp::{Timestamp, millis};
-use crate::{plan, schema};
+use crate::{schema, stack_plan};
 
 /// How often a read from AWS is repeated if it is throttled or not answered.
 const READS: u32 = 5;
@@ -302,7 +302,7 @@ impl Carry {
             (Operation::Delete, None) => self.done(&identifier, None),
             (Operation::Delete, Some(_)) | (_, None) => self.not_sent(),
             (_, Some(model)) => match schema::lookup(&self.intent.type_name) {
-                Some(schema) if plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
+                Some(schema) if stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
                     self.done(&identifier, Some(&attributes(&schema, model)))
                 }
                 _ => Next::failed(unknown(&self.intent)),
@@ -319,7 +319,7 @@ impl Carry {
             && self.intent.operation == Operation::Create
             && self.intent.part.is_empty()
             && self.intent.then.iter().all(is_first)
-            && plan::is_usable_early(&self.intent.type_name)
+            && stack_plan::is_usable_early(&self.intent.type_name)
     }
 
     /// Takes the model of a resource on which AWS still works, and puts it on record for those that can use
@@ -330,7 +330,7 @@ impl Carry {
         let (Some(schema), Ok(Some(model)), Some(identifier)) = (schema, response, &asked.identifier) else {
             return self.pause(asked);
         };
-        if !plan::is_marked(&schema, &model, mark(&self.intent.client_token)) {
+        if !stack_plan::is_marked(&schema, &model, mark(&self.intent.client_token)) {
             return self.pause(asked);
         }
         let mut changes = completed(&self.intent, identifier, Some(&attributes(&schema, &model)));
@@ -374,7 +374,7 @@ impl Carry {
             return self.done(&identifier, Some(&Map::new()));
         };
         let complete = |model: &Value| schema.read_only.iter().all(|path| model.get(path.top()).is_some());
-        let is_old = self.intent.operation == Operation::Update && plan::has_to_be_read(type_name);
+        let is_old = self.intent.operation == Operation::Update && stack_plan::has_to_be_read(type_name);
         match model {
             _ if is_old => self.read(identifier, 0),
             Some(model) if complete(&model) => self.done(&identifier, Some(&attributes(&schema, &model))),

@@ -21,13 +21,13 @@ use crate::address::ResourceAddress;
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::plan;
-use crate::plan::update_route::falls_back;
 use crate::provider::{Intent, Open, ProviderKind, mark};
 use crate::schedule::backoff;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::services::Operation;
+use crate::stack_plan;
+use crate::stack_plan::update_route::falls_back;
 use crate::state::Change;
 use crate::timestamp::Timestamp;
 
@@ -211,7 +211,7 @@ impl Call {
             put_states(&mut then).for_each(|state| state.set_token(mark));
             // The name of a stack tells as much, and its template would lose the marks with the next update.
             if !request.provider.is_opaque() {
-                body = plan::mark(&schema, body, stack, &request.address, mark);
+                body = stack_plan::mark(&schema, body, stack, &request.address, mark);
             }
         }
         if request.provider.responds_by_callback() {

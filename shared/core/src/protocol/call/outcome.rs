@@ -3,11 +3,11 @@
 use serde_json::{Map, Value};
 
 use crate::name::PhysicalId;
-use crate::plan::ownership::{Remnant, is_generated};
 use crate::provider::{Fault, Intent, ProviderKind, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schema;
 use crate::services::Operation;
+use crate::stack_plan::ownership::{Remnant, is_generated};
 use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 
 /// Returns the changes of the record after a call has succeeded. They contain what only AWS knows: the

@@ -13,17 +13,17 @@ use crate::format::Format;
 use crate::input::options::is_default;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::RecordKey;
-use crate::plan::leftovers::stuck;
-use crate::plan::ownership::has_generated_id;
-use crate::plan::restoration::{Earlier, ResourceIdentities, identity_of, published_resources};
-use crate::plan::retained::Retained;
-use crate::plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
 use crate::resource_types::holds_data;
 use crate::revision::history::{Before, EntryKey, RunKind};
 use crate::run::plan::StackReason;
 use crate::run::queue::waves::STACKS_PER_WAVE;
 use crate::run::steps::resolve::UnplannedStack;
-use crate::state::{Deploy, Import, ResourceLocation, ResourceState};
+use crate::stack_plan::leftovers::stuck;
+use crate::stack_plan::ownership::has_generated_id;
+use crate::stack_plan::restoration::{Earlier, ResourceIdentities, identity_of, published_resources};
+use crate::stack_plan::retained::Retained;
+use crate::stack_plan::{Operation, Plan, Step, deleted_with_parent, is_deleted};
+use crate::state::{Import, ResourceLocation, ResourceState};
 
 /// What a run was about to do to a stack. It has no values of properties.
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]

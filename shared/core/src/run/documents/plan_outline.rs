@@ -9,10 +9,10 @@ use serde_json::json;
 use super::saved_plan::digest;
 use crate::address::ResourceAddress;
 use crate::digest::Digest;
-use crate::plan::losses::loses_data;
-use crate::plan::restoration::identity_of;
-use crate::plan::{Operation, Plan, Step};
 use crate::run::steps::resolve::UnplannedStack;
+use crate::stack_plan::losses::loses_data;
+use crate::stack_plan::restoration::identity_of;
+use crate::stack_plan::{Operation, Plan, Step};
 
 /// The steps of a stack without their values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,11 +15,11 @@ use crate::input::execution::{PLAN_ID_LENGTH, StartDeploy, is_plan_id, read};
 use crate::input::forms;
 use crate::input::options::{Approval, OnDataLoss, Options};
 use crate::name::RecordKey;
-use crate::plan::Plan;
 use crate::references::export_state::lock_of;
 use crate::references::resolve::FoundValue;
 use crate::run::queue::order;
 use crate::run::steps::resolve::UnplannedStack;
+use crate::stack_plan::Plan;
 
 const OTHER_RECORD: &str = "its state record has changed";
 

@@ -8,12 +8,12 @@ use super::{EarlyStart, OutputKey};
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Result, TemplateLocation};
 use crate::name::RecordKey;
-use crate::plan::{Operation, Step};
 use crate::references::export_state::lock_of;
 use crate::resource_types::{attached_roles, is_passive};
 use crate::run::plan::{Action, Deployment, RunPlan};
 use crate::run::queue::order::id;
 use crate::run::steps::prepare::PreparedStack;
+use crate::stack_plan::{Operation, Step};
 use crate::template::macros::Expansion;
 use crate::template::{DeletionPolicy, Reads, Template};
 

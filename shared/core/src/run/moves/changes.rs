@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use indexmap::{IndexMap, IndexSet};
 
 use super::Move;
-use crate::address::{ResourceAddress, StackPath};
+use crate::address::ResourceAddress;
 use crate::json::strings;
 use crate::name::RecordKey;
 use crate::protocol::rollback::pending;

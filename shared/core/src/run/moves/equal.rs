@@ -10,8 +10,6 @@ use super::{Move, Mover, MovingStack, describe};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, ResourceType};
-use crate::plan::snapshots::{self, Capture, Freshness, has_hashed_id};
-use crate::plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};
 use crate::provider::{self, Subject};
 use crate::references::exports::{self, OutputEntries};
 use crate::references::imported::Imported;
@@ -19,6 +17,8 @@ use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot
 use crate::run::steps::resolve::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
 use crate::services::has_existence_check;
+use crate::stack_plan::snapshots::{self, Capture, Freshness, has_hashed_id};
+use crate::stack_plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};
 use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;
 
@@ -175,7 +175,7 @@ impl Mover {
             // The plan reports what cannot be evaluated.
             let properties = tree.properties(address, known).ok()?;
             let tags = tree.tags(&address.stack(), known).ok()?;
-            let mut desired = plan::with_stack_tags(&schema, properties.into_preview(), &tags);
+            let mut desired = stack_plan::with_stack_tags(&schema, properties.into_preview(), &tags);
             schema::coerce(&schema, &mut desired);
             let needs = needs.get(address).cloned().unwrap_or_default();
             Some(Newcomer { key: own.key.clone(), id: address.clone(), desired, needs })
@@ -359,7 +359,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let RemovedResource { source, id, state } = removed;
     let type_name = state.type_name();
     let mut before = Cow::Borrowed(state.properties());
-    plan::take_spelling(type_name, &mut before, || new.desired.clone());
+    stack_plan::take_spelling(type_name, &mut before, || new.desired.clone());
     let before = before.as_ref();
     let schema = provider::schema_of(type_name).ok()?;
     let change = PropertyChange {
@@ -388,7 +388,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     // A name that no update can change is the same by now, and so is the parent in which it is unique.
     let has_fixed_name = before["Name"].is_string()
         && schema.create_only.contains(&PropertyPath::new(["Name"]))
-        || !plan::fixed_identity(&schema, before, &new.desired).is_empty();
+        || !stack_plan::fixed_identity(&schema, before, &new.desired).is_empty();
     if has_fixed_name || !named.is_empty() && named == identities(&new.desired) {
         return Some(Likeness::SameName);
     }

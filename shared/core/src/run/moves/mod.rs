@@ -30,14 +30,14 @@ pub use self::unmade::UnmadeEntries;
 use crate::assembly::metadata::DO_NOT_REFACTOR;
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
-use crate::plan::restoration::ResourceIdentities;
-use crate::plan::snapshots::has_sources;
-use crate::plan::{Operation, Plan, identity, is_wanted_in};
 use crate::provider::single_resource_stack;
 use crate::resource_types::holds_data;
 use crate::run::steps::resolve::UnplannedStack;
 use crate::safeguard::Safeguard;
-use crate::state::tree::{self, NESTED};
+use crate::stack_plan::restoration::ResourceIdentities;
+use crate::stack_plan::snapshots::has_sources;
+use crate::stack_plan::{Operation, Plan, identity, is_wanted_in};
+use crate::state::tree::NESTED;
 use crate::state::{PendingDelete, Record, ResourceLocation, ResourceState};
 use crate::template::Template;
 
@@ -89,8 +89,8 @@ impl Move {
     }
 
     /// Returns the move as the document of a plan has it.
-    pub fn shown(&self) -> crate::plan::show::MoveView {
-        crate::plan::show::MoveView {
+    pub fn shown(&self) -> crate::stack_plan::view::MoveView {
+        crate::stack_plan::view::MoveView {
             from: (&self.from).into(),
             to: (&self.to).into(),
             type_name: self.type_name.to_string(),
@@ -100,7 +100,7 @@ impl Move {
 
     /// Refuses a move to a stack whose plan replaces the resource at once. Its former stack may still use the old one.
     ///
-    /// A [snapshot](crate::plan::snapshots) has to follow its source, which may change as it moves. The clean-up deletes the old
+    /// A [snapshot](crate::stack_plan::snapshots) has to follow its source, which may change as it moves. The clean-up deletes the old
     /// one once the former stack has let go of it.
     pub fn check(&self, plan: &Plan) -> Result<()> {
         if !self.crosses() || !self.enters(&plan.key) || has_sources(&self.type_name) {

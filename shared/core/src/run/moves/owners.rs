@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::changes::users_of;
 use super::{Move, Mover};
-use crate::plan::{Plan, Step};
 use crate::resource_types::owner_through;
+use crate::stack_plan::{Plan, Step};
 
 impl Mover {
     /// Makes the postponed moves of the resources that keep their owners in `plans`. Returns whether there were any.

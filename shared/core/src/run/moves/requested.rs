@@ -8,8 +8,8 @@ use crate::address::ResourceAddress;
 use crate::error::{Result, nearest};
 use crate::input::moves::MoveResources;
 use crate::name::{Account, Region};
-use crate::plan::snapshots::has_hashed_id;
 use crate::resource_types::snapshot;
+use crate::stack_plan::snapshots::has_hashed_id;
 use crate::state::tree::NESTED;
 use crate::state::{ResourceLocation, ResourceState};
 

@@ -2,12 +2,12 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::name::Account;
-use crate::plan::snapshots::Capture;
 use crate::references::imported::Imported;
 use crate::run::documents::config::StackConfig;
 use crate::run::documents::saved_plan::{Basis, SavedPlan, check_bases, digest_of_records, requested_id};
 use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
+use crate::stack_plan::snapshots::Capture;
 use crate::state::ProvisionedBy;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::template::Lookups;
@@ -112,7 +112,7 @@ fn p33_equal_resources_move_with_those_that_refer_to_them() {
     let mover = auto(&mut stacks);
     assert_eq!(told(&mover), ["Api.Old Api.New", "Api.Leaves Data.Comes", "Api.News Api.Told"]);
     stacks.iter_mut().zip(mover.records()).for_each(|(stack, record)| stack.record = record.clone());
-    let harmful = |step: &&crate::plan::Step| {
+    let harmful = |step: &&crate::stack_plan::Step| {
         matches!(step.operation, Operation::Create | Operation::Delete | Operation::Replace)
     };
     let steps: Vec<ResourceAddress> = stacks
@@ -380,7 +380,7 @@ fn a_plan_finds_misspelt_and_missing_properties() {
         "Newer": {"Type": "AWS::SQS::Queue", "Properties": {"Teleportation": true}},
         "Bare": {"Type": "AWS::SSM::Parameter", "Properties": {"Type": "String"}},
     });
-    let found = crate::plan::diagnostics::check_properties(&plan(&stack("Api", &json!({}), &wanted)));
+    let found = crate::stack_plan::diagnostics::check_properties(&plan(&stack("Api", &json!({}), &wanted)));
     let errors: String = found.errors.iter().map(ToString::to_string).collect();
     assert!(
         found.errors.len() == 2

@@ -6,9 +6,8 @@
 use indexmap::IndexMap;
 
 use super::Move;
-use crate::address::ResourceAddress;
 use crate::name::RecordKey;
-use crate::plan::Retained;
+use crate::stack_plan::Retained;
 use crate::state::{PendingDelete, Record, ResourceLocation};
 
 /// Returns the moves that give resources back to their old stacks. `stacks` are all that are destroyed.

@@ -8,9 +8,9 @@ use super::requested::not_in_run;
 use super::{Mover, MovingStack, refused};
 use crate::error::{Error, Result, nearest};
 use crate::name::{Account, RecordKey, Region};
-use crate::plan::{Operation, Plan};
 use crate::references::abridged;
 use crate::resource_types::snapshot;
+use crate::stack_plan::{Operation, Plan};
 use crate::state::ResourceLocation;
 
 /// How many entries a note names.

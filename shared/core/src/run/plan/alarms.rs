@@ -2,9 +2,9 @@
 
 use super::{RunPlan, StackPlan};
 use crate::input::triggers::RollbackTriggers;
-use crate::plan::{Operation, Step, is_deleted_first, update_route};
 use crate::resource_types::facts;
 use crate::schema;
+use crate::stack_plan::{Operation, Step, is_deleted_first, update_route};
 
 /// Whether a step may delete its resource before the alarms are watched, to make room for the replacement. No type with data
 /// needs that.

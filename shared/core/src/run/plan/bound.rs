@@ -11,9 +11,9 @@ use crate::address::ResourceAddress;
 use crate::digest::Digest;
 use crate::error::{Error, Result, TemplateLocation};
 use crate::input::options::Approval;
-use crate::plan::losses::{breaks_protection, is_left_to_aws, loses_data};
-use crate::plan::{Operation, Phase, Plan, Step, rights};
 use crate::run::documents::saved_plan::outdated;
+use crate::stack_plan::losses::{breaks_protection, is_left_to_aws, loses_data};
+use crate::stack_plan::{Operation, Phase, Plan, Step, rights};
 use crate::state::Record;
 use crate::template::LookupResults;
 

@@ -5,14 +5,14 @@ use indexmap::IndexSet;
 use super::names::Names;
 use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
-use crate::plan::companions::works_on;
-use crate::plan::identity::kind_of;
-use crate::plan::leftovers::release_command;
-use crate::plan::losses::{
+use crate::resource_types::companion;
+use crate::stack_plan::companions::works_on;
+use crate::stack_plan::identity::kind_of;
+use crate::stack_plan::leftovers::release_command;
+use crate::stack_plan::losses::{
     abandons_data, breaks_protection, gives_up_store, is_left_to_aws, loses_data, retyped_store, undoes_move,
 };
-use crate::plan::{Operation, Step};
-use crate::resource_types::companion;
+use crate::stack_plan::{Operation, Step};
 use crate::state::ResourceState;
 
 /// A step that may lose data which a guard protects.

@@ -12,10 +12,10 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::{ExportName, RecordKey};
-use crate::plan::{Step, regional_exports};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::removed::RemovedResources;
 use crate::resource_types::facts;
+use crate::stack_plan::{Step, regional_exports};
 use crate::state::Record;
 
 /// The resources of a dependent stack that have to get other values before a clean-up.

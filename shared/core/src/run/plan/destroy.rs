@@ -6,12 +6,12 @@ use super::{Destruction, FormerProducers, Guards, Paths, RunPlan, StackPlan, Wor
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
-use crate::plan::{self, Retained};
 use crate::run::documents::config::RunConfig;
 use crate::run::intent::destroy_intent;
 use crate::run::moves::{Moves, taken_back};
 use crate::run::steps::resolve::FoundRecords;
 use crate::run::steps::rules::Rules;
+use crate::stack_plan::{self, Retained};
 use crate::state::Record;
 use crate::state::tree::extract;
 
@@ -28,7 +28,7 @@ impl<'c> RunPlan<'c> {
     /// Plans the deletes of all stacks.
     ///
     /// # Errors
-    /// Returns the errors of [`plan::destroy`].
+    /// Returns the errors of [`stack_plan::destroy`].
     pub fn of_destroy(
         config: &'c RunConfig,
         rules: &Rules,
@@ -50,7 +50,7 @@ impl FoundStack {
     fn plan(self, account: &Account, retained: &Retained<'_>) -> Result<StackPlan> {
         let Self { key, records: FoundRecords { root, nested }, paths, open_calls } = self;
         let record = root.unwrap_or_else(|| Record::new(&key));
-        let mut plan = plan::destroy(&key, &record, retained)?;
+        let mut plan = stack_plan::destroy(&key, &record, retained)?;
         plan.warnings.extend(open_calls.iter().map(|id| {
             format!("a call for `{id}` of {key} has no outcome yet; a destroy also covers what it creates")
         }));

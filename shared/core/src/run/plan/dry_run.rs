@@ -2,10 +2,10 @@
 
 use super::{Action, Refusal, RunPlan, Verdict};
 use crate::error::{Cause, Code, Error};
-use crate::plan::show::REFUSED;
 use crate::references::scan;
+use crate::run::documents::constructs::Constructs;
 use crate::run::queue::order::id;
-use crate::run::reports::constructs::Constructs;
+use crate::stack_plan::view::REFUSED;
 
 /// What a dry run says about the run as a whole.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use crate::references::export_state::lock_of;
 use crate::references::imports::Reads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
-use crate::run::reports::destroy::{destinations, former_stacks};
+use crate::run::plan::outlook::{destinations, former_stacks};
 use crate::run::steps::watch::AlarmProblem;
 use crate::state::Record;
 use crate::state::lock::Lock;

@@ -12,19 +12,19 @@ use super::{
 };
 use crate::error::{Cause, Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::losses::loses_data;
-use crate::plan::show::approval;
-use crate::plan::{Operation, Plan, Step, changes_permissions, regional_exports};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::documents::config::{DeployTask, DestroyTask, StackConfig, Task};
 use crate::run::documents::saved_plan::{check_bases, id_of};
 use crate::run::expiring_moves;
+use crate::run::plan::outlook::{unfinished_departure, unfinished_move};
 use crate::run::queue::order::id;
-use crate::run::reports::destroy::{unfinished_departure, unfinished_move};
 use crate::run::selection::Records;
 use crate::run::steps::prepare::{PreparedStack, protection};
 use crate::run::steps::rules::{id_of_destroy, verdict};
+use crate::stack_plan::losses::loses_data;
+use crate::stack_plan::view::approval;
+use crate::stack_plan::{Operation, Plan, Step, changes_permissions, regional_exports};
 use crate::state::Record;
 
 const HINT_OF_DEPLOY: &str =

@@ -5,6 +5,7 @@
 //! that people and the review function see is made from [`RunPlan::views`].
 
 mod alarms;
+mod around;
 mod bound;
 mod consumers;
 mod data;
@@ -15,7 +16,9 @@ mod external_state;
 mod feedback;
 mod guards;
 mod judge;
+pub mod masked;
 mod names;
+pub mod outlook;
 mod owners;
 mod parameters;
 mod planner;
@@ -48,11 +51,11 @@ use super::moves::Moves;
 use super::steps::resolve::{Planned, UnplannedStack};
 use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
-use crate::plan::Plan;
 use crate::protocol::handshake::StackIntent;
 use crate::references::edges::{Edge, EdgeKind, Edges};
 use crate::references::export_state::{DroppedExports, lock_of};
 use crate::references::imports::Reads;
+use crate::stack_plan::Plan;
 use crate::state::Record;
 
 /// What a run is for. The review function gets these names.

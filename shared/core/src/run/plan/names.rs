@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{RecordKey, ResourceType};
-use crate::plan::is_wanted_in;
 use crate::provider::{self, Subject};
 use crate::resource_types::facts;
 use crate::run::steps::resolve::UnplannedStack;
+use crate::stack_plan::is_wanted_in;
 use crate::state::ResourceState;
 
 /// The construct paths of a stack's resources, by their ids.

@@ -3,9 +3,9 @@
 use super::{Action, ExternalState, RunPlan, StackPlan, StackReason};
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::plan::losses::destroys_data;
-use crate::plan::{Operation, Recorded, Step};
 use crate::resource_types::holds_data;
+use crate::stack_plan::losses::destroys_data;
+use crate::stack_plan::{Operation, Recorded, Step};
 use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::template::Resources as _;

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{RunPlan, StackPlan};
 use crate::error::{Code, Error};
 use crate::name::RecordKey;
-use crate::plan::{Operation, Phase, Step};
 use crate::references::edges::Edges;
 use crate::resource_types::facts;
+use crate::stack_plan::{Operation, Phase, Step};
 use crate::template::{Lookup, LookupResult, Lookups};
 
 /// For each stack, the values that its lookups will have when its turn comes. `None` stands for one that only the deploy will tell.

@@ -12,9 +12,6 @@ use super::{Action, Deployment, ExternalState, RunPlan, StackPlan};
 use crate::address::StackPath;
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
-use crate::plan::companions::deleted_target;
-use crate::plan::show::{self, ReaderEffect};
-use crate::plan::{Operation, Step};
 use crate::references::abridged;
 use crate::references::edges::{EdgeKind, Edges, Extract};
 use crate::references::export_state::lock_of;
@@ -25,6 +22,9 @@ use crate::references::scan;
 use crate::run::documents::plan_outline::PlanOutline;
 use crate::run::documents::saved_plan::Basis;
 use crate::schema::is_custom;
+use crate::stack_plan::companions::deleted_target;
+use crate::stack_plan::view::{self, ReaderEffect};
+use crate::stack_plan::{Operation, Step};
 use crate::state::{Record, ResourceState};
 
 /// How many stacks a message names.
@@ -51,8 +51,8 @@ impl Losses {
     }
 }
 
-fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> show::Reader {
-    show::Reader {
+fn shown(reader: &RecordKey, output: &str, effect: ReaderEffect) -> view::Reader {
+    view::Reader {
         stack: reader.stack.to_string(),
         region: reader.region.to_string(),
         output: output.to_owned(),
@@ -248,7 +248,7 @@ impl RunPlan<'_> {
         &self,
         stack: &StackPlan,
         external: &ExternalState<'_>,
-    ) -> Vec<show::Reader> {
+    ) -> Vec<view::Reader> {
         let mut readers = readers::of(stack.key(), &external.records);
         readers.retain(|reader| !self.has(reader.key));
         let mut affected = self.readers_in_run(stack);
@@ -273,10 +273,10 @@ impl RunPlan<'_> {
         if self.config.action() != Action::Forget {
             for output in proxy_outputs {
                 if stack.effect_of_change(&StackPath::ROOT, &output, &losses) == Some(ReaderEffect::Loses) {
-                    affected.push(show::Reader {
+                    affected.push(view::Reader {
                         output,
                         is_in_cloudformation: true,
-                        ..show::Reader::default()
+                        ..view::Reader::default()
                     });
                 }
             }
@@ -285,7 +285,7 @@ impl RunPlan<'_> {
     }
 
     /// Returns the stacks of the run whose templates read from one that leaves.
-    fn readers_in_run(&self, source: &StackPlan) -> Vec<show::Reader> {
+    fn readers_in_run(&self, source: &StackPlan) -> Vec<view::Reader> {
         let mut found = Vec::new();
         if source.reason().leaves() {
             for Deployment { stack, planned } in self.deployments() {
@@ -300,7 +300,7 @@ impl RunPlan<'_> {
     /// Returns the importers outside of the run that lose a resource in this way: the stack reads a value
     /// with `Fn::GetStackOutput` and exports it again. The import does not protect the resource, because the
     /// read does not.
-    fn importers_behind_read(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<show::Reader> {
+    fn importers_behind_read(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if stack.deployment().is_none_or(|deployment| deployment.shown_exports().is_empty()) {
             return Vec::new();
         }
@@ -321,7 +321,7 @@ impl RunPlan<'_> {
 
     /// Returns the readers behind other stacks, all outside of the run, if a stack deletes what an earlier deploy has left. That deploy
     /// may have reached only some of them, and their records do not say what an old value names.
-    fn distant_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<show::Reader> {
+    fn distant_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if !stack.deletes_leftovers() {
             return Vec::new();
         }
@@ -370,8 +370,8 @@ impl RunPlan<'_> {
 
     /// Returns the warnings about those readers, for a run whose plan nobody sees.
     pub(super) fn warnings_of_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<String> {
-        let warning = |reader: show::Reader| {
-            let show::Reader { stack: name, region, output, effect, .. } = reader;
+        let warning = |reader: view::Reader| {
+            let view::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
                 ReaderEffect::Outdated => "keeps the old value until it is deployed again",
                 ReaderEffect::Loses => "may be left with the name of something that is gone",

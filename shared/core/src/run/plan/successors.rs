@@ -9,14 +9,14 @@ use super::{Deployment, RunPlan, StackPlan};
 use crate::address::ResourceAddress;
 use crate::json;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
-use crate::plan::identity::kind_of;
-use crate::plan::restoration::published_resources;
-use crate::plan::{Operation, Step};
 use crate::references::contains_name;
 use crate::references::edges::Edge;
 use crate::references::imports::Reads;
 use crate::resource_types::{companion, facts, holds_data, holds_data_of_app, is_of_iam};
 use crate::schema;
+use crate::stack_plan::identity::kind_of;
+use crate::stack_plan::restoration::published_resources;
+use crate::stack_plan::{Operation, Step};
 use crate::state::{Origin, Record, ResourceState};
 
 /// The records of the stacks outside of a run from which its stacks stop to read a value.

@@ -6,8 +6,6 @@ use crate::assembly::input::DestroyConditions;
 use crate::error::{Code, Result};
 use crate::input::options::Approval;
 use crate::input::triggers::RollbackTriggers;
-use crate::plan::Operation;
-use crate::plan::show::ReaderEffect;
 use crate::references::edges::tests::key;
 use crate::references::extract::{RecordReferences, digest};
 use crate::references::imported::Imported;
@@ -20,6 +18,8 @@ use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
 use crate::run::steps::rules::Rules;
 use crate::run::steps::watch::AlarmProblem;
 use crate::run::{Run, RunOperation};
+use crate::stack_plan::Operation;
+use crate::stack_plan::view::ReaderEffect;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::state::{Deploy, ProvisionedBy, ResourceState};
 use crate::template::{Lookup, LookupResult, Lookups};
@@ -590,7 +590,7 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     assert!(plan.required_reads(Timing::Ahead).partners.is_empty());
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let listed = ["Jobs".parse().unwrap()];
-    let retained = crate::plan::Retained { listed: &listed, all: false };
+    let retained = crate::stack_plan::Retained { listed: &listed, all: false };
     assert_eq!(taken_back(&[(&key("New"), &new), (&key("Old"), &old)], &retained), []);
 
     let moves = &plan.moves.decided;
@@ -601,7 +601,9 @@ fn p33_a_destroy_of_both_stacks_takes_an_unfinished_move_back() {
     for change in changes::arrivals(&key("Old"), &old, &in_transit, moves) {
         change.apply(&mut old);
     }
-    let deletes = crate::plan::destroy(&key("Old"), &old, &crate::plan::Retained::default()).unwrap().deletes;
+    let deletes = crate::stack_plan::destroy(&key("Old"), &old, &crate::stack_plan::Retained::default())
+        .unwrap()
+        .deletes;
     let steps: Vec<_> =
         deletes.iter().map(|step| (step.id.as_str(), step.operation, step.needs.clone())).collect();
     assert_eq!(steps, [("Jobs", Operation::Delete, vec![]), ("Key", Operation::Delete, vec!["Jobs".into()])]);
@@ -675,7 +677,7 @@ fn a_new_stack_is_a_change_even_if_it_gets_no_resource() {
 
     let first = views(Record::new(&key("Api")));
     assert!(first[0].changes);
-    assert!(crate::plan::show::text(&first).contains("only the state record changes"));
+    assert!(crate::render::plan::text(&first).contains("only the state record changes"));
 
     let second = views(record("Api", &json!({}), json!({})));
     assert!(!second[0].changes);

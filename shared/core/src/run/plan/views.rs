@@ -6,11 +6,13 @@ use std::rc::Rc;
 use super::snapshots::warnings_of;
 use super::{Action, Deployment, ExternalState, RunPlan, StackReason, Work};
 use crate::name::{ExportName, RecordKey, Region};
-use crate::plan::denying;
-use crate::plan::show::{self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::moves::Move;
+use crate::stack_plan::denying;
+use crate::stack_plan::view::{
+    self, AmbiguousMove, Around, Identifiers, KnownResources, MoveView, StackView,
+};
 
 impl Deployment {
     /// Returns the exports that are shown with their consumers, because they change or go.
@@ -77,7 +79,7 @@ impl RunPlan<'_> {
             if stack.reason().leaves() {
                 shown.dependents = self.outside_dependents(stack.key(), &edges, &[EdgeKind::Order]);
             }
-            let mut view = show::view(stack.plan(), &shown);
+            let mut view = view::view(stack.plan(), &shown);
             // Even a stack without resources gets a record, or loses it.
             let is_created = stack.deployment().is_some_and(|deployment| {
                 deployment.stack.record.is_new() && deployment.stack.stack.inputs.config.adopted.is_none()
@@ -87,16 +89,16 @@ impl RunPlan<'_> {
             view.warnings.extend(warnings_of(&stranded, stack.key()));
             view.warnings.extend(self.warnings_of_alarms(stack));
             if self.config.action() == Action::Rollback {
-                show::mask_restored_secrets(&mut view, stack.plan());
+                view::mask_restored_secrets(&mut view, stack.plan());
             }
             views.push(view);
         }
-        show::count_reused_assets(
+        view::count_reused_assets(
             &mut views,
             self.stacks.iter().map(|stack| (&stack.key().region, stack.record())),
         );
-        show::name_imports(&mut views);
-        show::mask_secrets(&mut views);
+        view::name_imports(&mut views);
+        view::mask_secrets(&mut views);
         for view in &mut views {
             identifiers.list_in(view);
         }

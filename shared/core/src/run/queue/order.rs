@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
-use crate::plan::provenance::fingerprint;
 use crate::references::edges::Edge;
 use crate::references::export_state::lock_of;
 use crate::references::holds;
 use crate::references::imports::Reads;
 use crate::run::RunOperation;
 use crate::safeguard::Safeguard;
+use crate::stack_plan::provenance::fingerprint;
 use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
 
 /// Returns the id of a stack within a run: `name/region`.

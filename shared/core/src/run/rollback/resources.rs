@@ -1,4 +1,4 @@
-//! Decides which resources the stacks of a rollback [go back to](crate::plan::restoration).
+//! Decides which resources the stacks of a rollback [go back to](crate::stack_plan::restoration).
 //!
 //! The first entry that is undone lists them. For an entry of an earlier version of cdkd, they follow from
 //! the changes that the undone runs have planned, as far as these leave no doubt.
@@ -10,13 +10,13 @@ use indexmap::IndexMap;
 use super::{Returning, refusal};
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
-use crate::name::{PhysicalId, RecordKey, Region, ResourceType, StackName};
-use crate::plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
-use crate::plan::{Operation, replacement_policy};
+use crate::name::{PhysicalId, RecordKey, Region, StackName};
 use crate::references::remains::Address;
 use crate::resource_types::{facts, holds_data, snapshot};
 use crate::revision::log::{BEFORE, Log, RollbackPoint};
 use crate::run::documents::history::{Change, Moved, Removal, StoredEntry};
+use crate::stack_plan::restoration::{ResourceIdentities, Restoration, identity_of, published_resources};
+use crate::stack_plan::{Operation, replacement_policy};
 use crate::state::tree::NESTED;
 use crate::state::{Origin, ResourceLocation, ResourceState};
 

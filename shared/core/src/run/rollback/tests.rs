@@ -10,10 +10,10 @@ use super::selection::RollbackScope;
 use super::target::{Deployer, LastDeploy, NamedStacks};
 use super::*;
 use crate::address::StackPath;
-use crate::plan::restoration::{Restoration, identity_of};
 use crate::revision::history::{self, Before, RunKind};
 use crate::revision::log::{Log, LogKey, LoggedRun, completion_marker, confirmation_key, owner_of};
 use crate::run::documents::deploy_summary::DeploySummary;
+use crate::stack_plan::restoration::{Restoration, identity_of};
 use crate::state::{AppMembership, Deploy, ResourceState};
 use crate::timestamp::Timestamp;
 

@@ -10,11 +10,11 @@ use crate::assembly::description::StackDescription;
 use crate::assembly::forget::Forgotten;
 use crate::error::Result;
 use crate::name::{LogicalId, RecordKey};
-use crate::plan::Recorded;
-use crate::plan::leftovers::is_called;
 use crate::references::edges::Extract;
 use crate::revision::Revision;
 use crate::run::followers::deleted_resource;
+use crate::stack_plan::Recorded;
+use crate::stack_plan::leftovers::is_called;
 use crate::state::{Record, ResourceLocation};
 
 /// What was read of the state bucket. What the selection has not asked for is empty.

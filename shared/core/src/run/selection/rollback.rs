@@ -7,8 +7,8 @@ use super::leaving::LeavingStack;
 use crate::assembly::SelectedStack;
 use crate::error::Result;
 use crate::name::{Account, RecordKey};
-use crate::plan::restoration::Restoration;
 use crate::run::plan::StackReason;
+use crate::stack_plan::restoration::Restoration;
 use crate::state::Record;
 
 /// What a rollback needs besides the earlier revisions of its stacks.

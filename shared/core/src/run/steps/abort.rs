@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::begin::{Begun, retained};
 use super::finish::{Outcome, StackSummary};
-use crate::address::{ResourceAddress, StackPath};
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Kind};
 use crate::name::RecordKey;
 use crate::provider::Open;

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType};
-use crate::plan::{Operation, Step};
 use crate::protocol::rollback::Undo;
 use crate::run::{Document, StackRef, document};
+use crate::stack_plan::{Operation, Step};
 use crate::timestamp::Timestamp;
 
 /// One of the documents in `done/`: what a slice, which is one invocation of `provision`, has done.

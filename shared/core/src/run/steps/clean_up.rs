@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use super::abort::UnfinishedState;
 use crate::error::{Code, Error, Kind, Result};
 use crate::name::{ExportName, RecordKey};
-use crate::plan::{Plan, Step};
 use crate::protocol::handshake::{ExportLoss, StackIntent};
 use crate::references::export_state;
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::extract::by_export;
 use crate::references::removed::RemovedResources;
 use crate::run::document;
+use crate::stack_plan::{Plan, Step};
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 

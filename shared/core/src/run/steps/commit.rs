@@ -5,8 +5,8 @@ use super::finish::{Outcome, StackSummary};
 use super::publish::{Evaluation, record_deploy, record_outputs, record_reads};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
-use crate::plan::{Operation, Plan};
 use crate::run::stack::BoundStack;
+use crate::stack_plan::{Operation, Plan};
 use crate::state::Record;
 use crate::state::stack_records::StackRecords;
 
@@ -95,10 +95,10 @@ mod tests {
 
     use super::super::publish::testing::{evaluation, imports, plan, records};
     use super::*;
-    use crate::plan::{Phase, Step};
     use crate::provider::ProviderKind;
     use crate::references::export_state::withdraw;
     use crate::references::testing::{key, record};
+    use crate::stack_plan::{Phase, Step};
     use crate::state::ResourceState;
 
     #[test]

@@ -10,11 +10,13 @@ use super::apply::DoneStep;
 use super::resolve::PlanDocument;
 use crate::error::{Cause, Error};
 use crate::name::{RecordKey, Region, StackName};
-use crate::plan::Counts;
 use crate::run::documents::config::RunConfig;
-use crate::run::reports::destroy::DestroyOutlook;
-use crate::run::reports::timeline;
+use crate::run::plan::outlook::DestroyOutlook;
 use crate::run::{Document, Run, RunOperation, document};
+use crate::stack_plan::Counts;
+
+/// The name of the page that shows when the run did what.
+pub const TIMELINE: &str = "timeline.html";
 
 /// The number of characters that the cause of a failed execution may have (Step Functions, `Fail` state).
 pub const CAUSE: usize = 32_768;
@@ -168,8 +170,8 @@ pub struct RunResult {
     pub warnings: Vec<String>,
     /// The key of the page that shows where the time went ([`timeline`]). Only runs that did anything have one.
     pub timeline: Option<String>,
-    /// Only in a dry run: the plans as text ([`crate::plan::show`]).
-    pub shown: Option<Vec<crate::plan::show::StackView>>,
+    /// Only in a dry run: the plans as text ([`crate::stack_plan::view`]).
+    pub shown: Option<Vec<crate::stack_plan::view::StackView>>,
     /// Only in a dry run: the plans themselves.
     pub plans: Option<Vec<PlanDocument>>,
     /// Only in the dry run of a destroy: what a real one would do.
@@ -259,7 +261,7 @@ impl Ending<'_> {
                 .into_iter()
                 .map(|(summary, report)| StackResult::new(summary, report))
                 .collect(),
-            timeline: did_anything.then(|| self.run.document(timeline::NAME)),
+            timeline: did_anything.then(|| self.run.document(TIMELINE)),
             shown: None,
             plans: None,
             destroy: None,

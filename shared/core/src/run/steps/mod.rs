@@ -5,6 +5,7 @@ pub mod apply;
 pub mod begin;
 pub mod clean_up;
 pub mod commit;
+mod counts;
 pub mod finish;
 pub mod prepare;
 pub mod publish;

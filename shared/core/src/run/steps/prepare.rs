@@ -72,10 +72,10 @@ pub struct PreparedStack {
     pub bound: Option<Bound>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<ReviewedPermissions>,
-    /// See [`crate::plan::Coordination::follows_permissions`].
+    /// See [`crate::stack_plan::Coordination::follows_permissions`].
     #[serde(default, rename = "followsPermissions", skip_serializing_if = "std::ops::Not::not")]
     pub follows_permissions: bool,
-    /// See [`crate::plan::Coordination::awaits_dependents`].
+    /// See [`crate::stack_plan::Coordination::awaits_dependents`].
     #[serde(default, rename = "awaitsDependents", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_dependents: bool,
     /// The resources of later stacks that name what this one deletes.
@@ -87,7 +87,7 @@ pub struct PreparedStack {
     /// What the stack may create before its turn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub early: Option<EarlyStart>,
-    /// See [`crate::plan::Coordination::offers`].
+    /// See [`crate::stack_plan::Coordination::offers`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
     /// Whether the stack skips all later steps. For the others, it counts as a stack outside of the run.

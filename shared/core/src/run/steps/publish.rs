@@ -13,9 +13,6 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
 use crate::error::Result;
 use crate::name::{ExportName, RecordKey};
-use crate::plan::provenance::{Tracer, fingerprint};
-use crate::plan::restoration::{ResourceIdentities, resource_identities};
-use crate::plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
 use crate::references::exports::{self, Published};
 use crate::references::extract::by_export;
 use crate::references::imports::{Reads, Save, record_imports};
@@ -24,6 +21,9 @@ use crate::revision::EncodedRevision;
 use crate::run::stack::BoundStack;
 use crate::safeguard::Safeguard;
 use crate::schedule::reachable;
+use crate::stack_plan::provenance::{Tracer, fingerprint};
+use crate::stack_plan::restoration::{ResourceIdentities, resource_identities};
+use crate::stack_plan::{Exposure, Operation, Plan, Recorded, Step, fingerprints, is_wanted_in, snapshots};
 use crate::state::stack_records::StackRecords;
 use crate::state::{DeletionPolicy, Deploy, Provenances, Record, ResourceState};
 use crate::template::{StackTree, ValueSources};
@@ -368,7 +368,7 @@ pub(crate) mod testing {
             .iter()
             .map(|name| crate::references::dependents::UntracedValue { export: (*name).into(), value: None });
         Plan {
-            coordination: crate::plan::Coordination {
+            coordination: crate::stack_plan::Coordination {
                 exports_kept_until_clean_up: owned(held),
                 ..Default::default()
             },

@@ -12,10 +12,6 @@ use crate::assembly::description::AdoptedStack;
 use crate::error::{Code, Error, Result};
 use crate::input::options::OnExportChange;
 use crate::name::{Account, ExportName, PhysicalId, RecordKey, Region, StackName};
-use crate::plan::leftovers::SparedLeftovers;
-use crate::plan::masked_responses::{self, RestoredResponses};
-use crate::plan::retained::RetainedResources;
-use crate::plan::{self, Coordination, Counts, Exposure, Plan, Step};
 use crate::provider::Routing;
 use crate::references::dependents::UntracedValue;
 use crate::references::export_state::{self, DroppedExports};
@@ -30,6 +26,10 @@ use crate::run::retired_exports::without;
 use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::{StackRef, document};
 use crate::safeguard::Safeguard;
+use crate::stack_plan::leftovers::SparedLeftovers;
+use crate::stack_plan::masked_responses::{self, RestoredResponses};
+use crate::stack_plan::retained::RetainedResources;
+use crate::stack_plan::{self, Coordination, Counts, Exposure, Plan, Step};
 use crate::state::tree::NESTED;
 use crate::state::{Provenances, ProxySettings, Record, RetiredExports};
 use crate::template::macros::{Expansion, MacroCheck};
@@ -387,7 +387,7 @@ impl UnplannedStack {
     }
 
     /// Returns what the stack goes back to, if the run is a rollback.
-    pub const fn restoration(&self) -> Option<&plan::restoration::Restoration> {
+    pub const fn restoration(&self) -> Option<&stack_plan::restoration::Restoration> {
         self.stack.inputs.config.restoration.as_ref()
     }
 
@@ -402,7 +402,7 @@ impl UnplannedStack {
             {
                 return nested.to_string();
             }
-            plan::new_stack_id(
+            stack_plan::new_stack_id(
                 &path.record_key(self.key()),
                 &self.routing.account,
                 &self.stack.pseudo.stack_id,
@@ -496,11 +496,11 @@ impl UnplannedStack {
     /// Plans the stack with the values that it reads from others.
     ///
     /// # Errors
-    /// Returns the errors of [`plan::build`] and those of the outputs. So an output that cannot be
+    /// Returns the errors of [`stack_plan::build`] and those of the outputs. So an output that cannot be
     /// published is refused before anything is touched.
     pub fn plan(&self, imported: &Imported) -> Result<Planned> {
         let tree = self.tree()?;
-        let mut plan = plan::build_restoring(
+        let mut plan = stack_plan::build_restoring(
             &tree,
             &self.record,
             imported,
@@ -510,11 +510,11 @@ impl UnplannedStack {
         )
         .map_err(|error| self.with_way_out(error))?;
         if let Some(adopted) = &self.adopted {
-            plan::adopt(&mut plan, &adopted.resources)?;
-            plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
+            stack_plan::adopt(&mut plan, &adopted.resources)?;
+            stack_plan::check_adoption(&tree, &self.record, imported, &plan, &adopted.resources)?;
         }
-        plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
-        plan::companions::spare_kept_targets(&mut plan, &self.record);
+        stack_plan::adopt_existing(&mut plan, &self.routing.account, &self.record, &self.existing)?;
+        stack_plan::companions::spare_kept_targets(&mut plan, &self.record);
         plan.name_providers(&self.routing);
         for name in tree.unwritten_in_conditions()? {
             plan.warnings.push(format!(
@@ -546,7 +546,7 @@ impl UnplannedStack {
         let mut parts = IndexMap::new();
         {
             let retired = self.record.retired_exports();
-            let foreseen = plan::PlannedResources::new(&self.record, &plan);
+            let foreseen = stack_plan::PlannedResources::new(&self.record, &plan);
             let known = ValueSources { resources: &foreseen, imports: &foreseen.with_imports(imported) };
             for (path, stack) in tree.stacks() {
                 let mut listing = exports::listing(&tree.outputs(path, known)?);

@@ -7,12 +7,12 @@ use crate::assembly::glob::glob_matches;
 use crate::assembly::input::Claims;
 use crate::error::{Code, Error, Result};
 use crate::name::RecordKey;
-use crate::plan::Plan;
-use crate::plan::show::StackView;
 use crate::references::abridged;
 use crate::run::Run;
 use crate::run::documents::saved_plan::id_of;
 use crate::run::plan::Action;
+use crate::stack_plan::Plan;
+use crate::stack_plan::view::StackView;
 use crate::text::one_line;
 
 /// The version of the document that the review function gets.

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::publish::{Evaluation, publish};
 use crate::name::RecordKey;
-use crate::plan::Plan;
 use crate::references::exports::Published;
 use crate::run::document;
+use crate::stack_plan::Plan;
 use crate::state::stack_records::StackRecords;
 
 /// The document `staged.json` of a stack that is applied and not published.

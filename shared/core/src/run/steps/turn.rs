@@ -8,14 +8,14 @@ use super::prepare::PreparedStack;
 use super::resolve::{FoundRecords, Planned};
 use crate::error::Result;
 use crate::name::{ExportName, RecordKey};
-use crate::plan::live::owners::{leave_to_others, removes_accepted_items};
-use crate::plan::live::resource::Resource;
-use crate::plan::retained::RetainedResources;
-use crate::plan::{self, Exposure, Plan};
 use crate::protocol::handshake::HandshakeResult;
 use crate::provider::Routing;
 use crate::references::exports::Why;
 use crate::run::documents::config::RunConfig;
+use crate::stack_plan::live::owners::{leave_to_others, removes_accepted_items};
+use crate::stack_plan::live::resource::Resource;
+use crate::stack_plan::retained::RetainedResources;
+use crate::stack_plan::{self, Exposure, Plan};
 use crate::state::Record;
 use crate::timestamp::Timestamp;
 
@@ -112,7 +112,7 @@ impl Planned {
 /// Plans the deletes of a stack whose turn in a destroy has come.
 ///
 /// # Errors
-/// Returns the errors of [`plan::destroy`].
+/// Returns the errors of [`stack_plan::destroy`].
 pub fn plan_destroy(
     key: &RecordKey,
     found: FoundRecords,
@@ -121,7 +121,7 @@ pub fn plan_destroy(
     routing: &Routing,
 ) -> Result<Plan> {
     let record = found.root.unwrap_or_else(|| Record::new(key));
-    let mut plan = plan::destroy(key, &record, &config.destroy()?.retained())?;
+    let mut plan = stack_plan::destroy(key, &record, &config.destroy()?.retained())?;
 
     Exposure::of(found.nested.values().chain([&record])).mark(&mut plan.deletes);
     plan.name_providers(routing);

@@ -4,12 +4,12 @@ use super::*;
 use crate::address::StackPath;
 use crate::input::pending::PendingOutputs;
 use crate::name::Account;
-use crate::plan::show;
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::{Ahead, PlannedStacks};
 use crate::run::documents::config::StackConfig;
 use crate::run::stack::{BoundStack, StackInputs};
 use crate::run::steps::resolve::{DeployedTemplates, FoundRecords};
+use crate::stack_plan::view;
 use crate::state::stack_id::placeholder_stack_id;
 use crate::state::{ProvisionedBy, Record, ResourceState};
 use crate::template::{Lookup, LookupResult, Lookups};
@@ -175,7 +175,7 @@ fn e47_other_accounts_are_told_of_an_output_that_follows_an_unknown_value() {
     producer.clone().with("TopicName", "other").plan(of_producer, &mut planned_stacks);
     let (stack, planned) = middle.plan(of_middle, &mut planned_stacks);
     let mut pending = PendingOutputs::default();
-    pending.add("123456789012", &[show::view(&planned.plan, &stack.around(&planned, &BTreeMap::new()))]);
+    pending.add("123456789012", &[view::view(&planned.plan, &stack.around(&planned, &BTreeMap::new()))]);
     let is_pending = |output| pending.has(&"123456789012".parse().unwrap(), stack.key(), output);
     assert_eq!((is_pending("Display"), is_pending("Arn")), (true, false));
 }

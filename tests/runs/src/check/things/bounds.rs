@@ -1,7 +1,7 @@
 //! Checks that no thing goes which the plan did not name or another stack imports, and notes those that a result leaves in AWS.
 
-use cdkd_core::plan::{Operation, Step};
 use cdkd_core::run::steps::apply::{DoneStep, Work};
+use cdkd_core::stack_plan::{Operation, Step};
 use cdkd_core::state::ResourceState;
 
 use super::ledger::{Deleted, Entry, Ledger};

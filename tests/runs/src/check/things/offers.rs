@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cdkd_core::plan::Operation;
+use cdkd_core::stack_plan::Operation;
 use serde_json::{Value, json};
 
 use super::Report;

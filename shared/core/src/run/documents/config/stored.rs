@@ -19,12 +19,12 @@ use crate::input::options::{Approval, Options, is_default};
 use crate::input::pending::PendingOutputs;
 use crate::input::triggers::RollbackTriggers;
 use crate::name::{PhysicalId, RecordKey, Region, RoleArn, StackName};
-use crate::plan::restoration::Restoration;
 use crate::revision::history::RunKind;
 use crate::run::documents::saved_plan::{Basis, SavedPlan};
 use crate::run::plan::{ApprovedPlan, DataGuard, Guards, StackReason};
 use crate::run::queue::order::id;
 use crate::run::steps::rules::Rules;
+use crate::stack_plan::restoration::Restoration;
 use crate::state::AppMembership;
 
 #[derive(Serialize, Deserialize)]

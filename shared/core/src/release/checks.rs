@@ -1,0 +1,261 @@
+//! Checks that the revision of a stack says all that its records have. CloudFormation gets only the revision, and would drop or create
+//! whatever differs.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
+
+use super::{Deployed, HandBack};
+use crate::address::{ResourceAddress, StackPath};
+use crate::error::{Code, Error, Result};
+use crate::name::{ExportName, RecordKey, ResourceType};
+use crate::references::extract::digest;
+use crate::references::holds;
+use crate::revision::{Revision, required_resources};
+use crate::safeguard::Safeguard;
+use crate::secrets::attribute_store;
+use crate::secrets::placeholders::lift;
+use crate::state::{Provenance, Record, Remnant, ResourceState};
+use crate::template::drawn_names::{self, DrawnName, ForeignRead, Source};
+use crate::value::MASK;
+use crate::{json, schema};
+
+/// Refuses a stack that cannot go back to CloudFormation as it is. `records` are those of the stack and its nested stacks, by path.
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_releasable(
+    root: &RecordKey,
+    records: &BTreeMap<StackPath, Record>,
+    revision: &Revision,
+) -> Result<()> {
+    let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
+    if Safeguard::CheckBeforeRelease.is_on() {
+        for (path, record) in records {
+            let refuse = |why: String, hint: &str| {
+                let message =
+                    format!("{} cannot go back to CloudFormation, because {why}", path.record_key(root));
+                Err(Error::new(Code::CannotRelease, message).hint(hint))
+            };
+            if let Some(name) = record.retired_exports().keys().next() {
+                return refuse(
+                    format!("its export `{name}` is retired, and would vanish"),
+                    "deploy the stacks that still import it without that import, and then the app of this one",
+                );
+            }
+            let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
+            if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
+                return refuse(
+                    format!("the move of `{moving}` is not finished"),
+                    "finish the move, or undo it: deploy the app first",
+                );
+            }
+            if let Some((address, property)) = fixed_by_kept_attribute(record) {
+                return refuse(
+                    format!(
+                        "{property} of `{address}` has an attribute that cdkd keeps in Secrets Manager, and could replace the resource there"
+                    ),
+                    "write the value that the resource has into the app, and deploy that first",
+                );
+            }
+            let is_left_over = |address: &ResourceAddress| left_over.contains(&path.join(address).into());
+            let difference = match revision.templates.get(path) {
+                Some(template) => difference(record, template, is_left_over),
+                None => Some("the last successful deploy did not have this nested stack".to_owned()),
+            };
+            if let Some(why) = difference {
+                return refuse(why, "deploy the app with cdkd first");
+            }
+            // A macro may add any export, so the template alone does not tell.
+            if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
+                return refuse(
+                    format!("its template no longer has the export `{name}`, which would vanish"),
+                    "deploy the app with cdkd first",
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a stack that has an earlier value of an import. CloudFormation would give it the current one after cdkd has forgotten it,
+/// and so change or replace resources without a plan. `exports` are those of the stacks from which it imports.
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
+    let is_old = |(name, values): &(String, Vec<Provenance>)| {
+        exports.get(name).is_some_and(|now| {
+            values
+                .iter()
+                .filter_map(|held| held.value.as_ref())
+                .any(|held_digest| *held_digest != digest(now))
+        })
+    };
+    let Some((name, _)) = holds::of(record).into_iter().find(is_old) else { return Ok(()) };
+    let message =
+        format!("{key} cannot go back to CloudFormation, because it has an earlier value of `{name}`");
+    Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first"))
+}
+
+/// Refuses a release in which a handler would be asked again for a value that [names another resource](drawn_names).
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_drawn_names(stacks: &[(&HandBack, Record)], foreign_reads: &[ForeignRead]) -> Result<()> {
+    let deployed: Vec<Deployed> =
+        stacks.iter().map(|(plan, _)| Deployed::of_template(&plan.template).unwrap_or_default()).collect();
+    let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
+    let templates = names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
+
+    // This returns a resource, and whether CloudFormation makes it anew.
+    let find = |stack: &str, logical_id: &str| {
+        let (plan, record) = stacks.iter().find(|(plan, _)| plan.key.stack.as_str() == stack)?;
+        Some((record.view(logical_id)?, plan.anew.iter().any(|(anew, _)| anew == logical_id)))
+    };
+    let stays = |stack: &str, logical_id: &str| find(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
+
+    let mut errors = Vec::new();
+    for name in drawn_names::find(&templates, foreign_reads, &stays) {
+        if let Some((state, true)) = find(&name.source.stack, &name.source.logical_id) {
+            errors.extend(refusal_of_drawn_name(&name, state));
+        }
+    }
+    Error::all(errors)
+}
+
+/// Returns `None` if the handler has only repeated one of its properties.
+fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState) -> Option<Error> {
+    let DrawnName { source: Source { stack, logical_id, attribute }, consequence } = name;
+    let (expression, value) = match attribute {
+        Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
+        None => (logical_id.clone(), Some(state.id().into())),
+    };
+    let value = value.filter(|value| *value != MASK && lift(value, None).secrets().is_empty());
+    let mut properties = state.properties().as_object().into_iter().flat_map(Map::values);
+    if properties.any(|property| value.as_ref() == Some(property)) {
+        return None;
+    }
+
+    let message = format!(
+        "CloudFormation would ask the handler of `{logical_id}` of {stack} again, and another value {consequence}"
+    );
+    let literal = value.map_or_else(|| "the present value".to_owned(), |value| value.to_string());
+    let hint = format!("write {literal} into the app in the place of `{expression}`, and deploy that first");
+    Some(Error::new(Code::CannotRelease, message).hint(hint))
+}
+
+/// Returns a create-only property that CloudFormation would import as a reference to an attribute store, and then take for changed.
+fn fixed_by_kept_attribute(record: &Record) -> Option<(&ResourceAddress, String)> {
+    let is_kept = |value: &Value| json::strings(value).any(|text| attribute_store::named_in(text).is_some());
+
+    record.resource_states().find_map(|(logical_id, state)| {
+        let schema = schema::lookup(state.type_name())?;
+        let mut fixed = schema.create_only.iter().chain(&schema.conditional_create_only);
+        Some((
+            logical_id,
+            fixed.find(|path| path.first(state.properties()).is_some_and(is_kept))?.to_string(),
+        ))
+    })
+}
+
+/// Describes a resource or an export that only one of the record and the template has. The template is not evaluated, so what
+/// depends on a condition or a transform passes.
+fn difference(
+    record: &Record,
+    template: &Value,
+    is_left_over: impl Fn(&ResourceAddress) -> bool,
+) -> Option<String> {
+    let resources = &template["Resources"];
+    let has_transform = template.get("Transform").is_some();
+    let is_declared = |address: &ResourceAddress, type_name: &ResourceType| {
+        resources[address.as_str()]["Type"] == type_name
+    };
+    let mut states = record.resource_states().filter(|(address, _)| !has_transform && !is_left_over(address));
+    if let Some((address, _)) = states.find(|(address, state)| !is_declared(address, state.type_name())) {
+        return Some(format!("its last successful deploy did not have `{address}`"));
+    }
+    let mut replaced = record.pending_resources().filter(|(address, old)| {
+        record.view(address).is_some()
+            && Remnant::of(old).is_none()
+            && !is_left_over(&address.all_pending_deletes())
+    });
+    if let Some((address, _)) = replaced.next() {
+        return Some(format!("a deploy that has not succeeded has replaced `{address}`"));
+    }
+    if let Some(address) = required_resources(template).find(|address| record.view(address).is_none()) {
+        return Some(format!("it no longer has `{address}`, which CloudFormation would create"));
+    }
+    let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
+    let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
+    let computed = names.iter().filter(|name| !name.is_string()).count();
+    let exports = record.exported_names();
+    let others: Vec<&ExportName> =
+        exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
+    (!has_transform && others.len() > computed).then(|| {
+        let others: Vec<String> = others.iter().map(|name| format!("`{name}`")).collect();
+        format!("its template no longer has all of these exports: {}", others.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn e51_a_stack_goes_back_only_if_its_revision_says_all_that_it_has() {
+        let key = RecordKey::parse("Web", "eu-west-1").unwrap();
+        let queue = json!({"resourceType": "AWS::SQS::Queue", "physicalId": "https://q"});
+        let template = json!({
+            "Resources": {
+                "Q": {"Type": "AWS::SQS::Queue"}, "Maybe": {"Type": "AWS::SQS::Queue", "Condition": "Never"},
+                "CDKMetadata": {"Type": "AWS::CDK::Metadata"},
+            },
+            "Outputs": {"A": {"Export": {"Name": "a"}}, "B": {"Export": {"Name": {"Fn::Sub": "${AWS::StackName}-b"}}}},
+        });
+        let revision = Revision { templates: [(StackPath::ROOT, template)].into(), ..Revision::default() };
+        let refusal = |fields: Value| {
+            let mut record = json!({"version": 9, "resources": {"Q": queue}, "exportNames": ["a", "Web-b"]});
+            record.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
+            check_releasable(&key, &[(StackPath::ROOT, record)].into(), &revision).err()
+        };
+        let two = json!({"Q": queue, "Old": queue});
+        assert!(refusal(json!({})).is_none());
+        assert!(
+            refusal(json!({"resources": two, "deploy": {"stackId": "id", "leftOver": ["Old"]}})).is_none()
+        );
+        let pending =
+            json!([{"logicalId": "Q", "resourceType": "AWS::SQS::Queue", "physicalId": "https://old"}]);
+        assert!(
+            refusal(json!({"pendingDeletes": pending, "deploy": {"stackId": "id", "leftOver": ["Q#"]}}))
+                .is_none()
+        );
+        let mut arrived = queue.clone();
+        arrived["metadata"] =
+            json!({"cdkd": {"arrival": {"from": {"stack": "Old", "logicalId": "Q"}, "published": false}}});
+        for (fields, why) in [
+            (json!({"resources": two}), "did not have `Old`"),
+            (json!({"pendingDeletes": pending}), "has replaced `Q`"),
+            (json!({"resources": {}}), "no longer has `Q`"),
+            (json!({"resources": {"Q": arrived}}), "move of `Q`"),
+            (json!({"retired": {"old": ["Q"]}}), "`old` is retired"),
+            (json!({"exportNames": ["a", "Web-b", "held"]}), "`held`"),
+        ] {
+            let error = refusal(fields).unwrap();
+            assert!(error.code() == Code::CannotRelease && error.message().contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn e51_a_stack_with_an_earlier_value_of_an_import_does_not_go_back() {
+        let key = RecordKey::parse("Web", "eu-west-1").unwrap();
+        let record = json!({"version": 9, "resources": {}, "deploy": {"stackId": "id", "builtOn": {"Url": digest(&json!("old"))}}});
+        let record = Record::parse(record.to_string().as_bytes(), &key).unwrap();
+        let check = |exports: Value| check_current_imports(&key, &record, exports.as_object().unwrap());
+        assert!(check(json!({"Url": "old", "Other": "new"})).is_ok() && check(json!({})).is_ok());
+        assert!(check(json!({"Url": "new"})).unwrap_err().message().contains("earlier value of `Url`"));
+    }
+}

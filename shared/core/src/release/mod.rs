@@ -1,0 +1,748 @@
+//! Plans how a stack goes back to CloudFormation: which of its resources CloudFormation can import, and which it makes anew.
+//!
+//! An import takes the resources as they are. It can neither create others nor add outputs. So CloudFormation first imports
+//! what it can, from a template with the values that are on record. When cdkd has forgotten the stack, CloudFormation imports
+//! what it has in another stack until then: nested stacks, and resources in single-resource stacks. An update then gives the
+//! stack the template that was deployed.
+//!
+//! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing stack", and
+//! "Metadata", which cannot be the only change of an update.
+
+mod checks;
+mod limits;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+pub use self::checks::{check_current_imports, check_drawn_names, check_releasable};
+use self::limits::{check_length, is_large, pack, unpack};
+use crate::address::{ResourceAddress, StackPath};
+use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
+use crate::error::{Code, Error, Result};
+use crate::name::{Account, PhysicalId, RecordKey};
+use crate::provider::single_resource_stack::{
+    identifier_by_name, imported_resource, is_made_by_cloudformation, is_only_a_note,
+};
+use crate::provider::{identifiers, located};
+use crate::references::remains::Address;
+use crate::resource_types::facts;
+use crate::revision::Revision;
+use crate::services::deletes::is_rule;
+use crate::stack_plan::dependencies_first;
+use crate::state::tree::NESTED;
+use crate::state::{Import, OutputRead, Record, ResourceState};
+use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
+use crate::{json, schema, services};
+
+/// The metadata of the template for the import that has the [`Deployed`] stack.
+const DEPLOYED: &str = "cdkd:deployed";
+
+/// The metadata of imported resources, which the update removes. Without a change of a resource, CloudFormation would ignore
+/// the other changes of the template.
+const IMPORTED: &str = "cdkd:imported";
+
+/// How many resources CloudFormation imports at once (AWS CloudFormation API Reference, `CreateChangeSet`).
+const MOST_IMPORTED: usize = 200;
+
+/// A resource that CloudFormation imports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ImportedResource {
+    pub logical_id: String,
+    pub type_name: String,
+    /// The properties that identify the resource, with their values.
+    pub identifier: IndexMap<String, String>,
+}
+
+/// A resource that CloudFormation has in another stack until cdkd has forgotten it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MovedResource {
+    /// The identifier of a nested stack is known when it exists.
+    pub resource: ImportedResource,
+    /// The resource as the template for the import has it.
+    pub definition: Value,
+    /// The name of the nested stack, or of the single-resource stack with the resource.
+    pub stack: String,
+}
+
+impl MovedResource {
+    pub fn is_nested(&self) -> bool {
+        self.resource.type_name == NESTED
+    }
+}
+
+/// How a stack goes back to CloudFormation.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HandBack {
+    pub key: RecordKey,
+    /// The name that the stack gets. That of a nested stack is the one that its resources know.
+    pub name: String,
+    /// The template for the import. It also has what the update needs, so that nothing is lost if nobody continues at once.
+    pub template: Value,
+    /// If there are none, CloudFormation creates the stack with a resource that costs nothing.
+    pub imported: Vec<ImportedResource>,
+    /// The logical ids and types of the resources that CloudFormation makes anew.
+    pub anew: Vec<(String, String)>,
+}
+
+impl HandBack {
+    /// Returns the templates for the imports, which come one after the other, each with the resources that it adds.
+    pub fn imports(&self) -> Vec<(Value, &[ImportedResource])> {
+        if self.imported.is_empty() {
+            return vec![(self.template.clone(), &[])];
+        }
+        let batches = self.imported.chunks(MOST_IMPORTED).enumerate().map(|(number, batch)| {
+            let mut template = self.template.clone();
+            let later = self.imported.iter().skip((number + 1) * MOST_IMPORTED);
+            let later: BTreeSet<&String> = later.map(|step| &step.logical_id).collect();
+            if let Some(resources) = template["Resources"].as_object_mut() {
+                resources.retain(|logical_id, _| !later.contains(logical_id));
+            }
+            (template, batch)
+        });
+        batches.collect()
+    }
+}
+
+/// An inline policy. CloudFormation cannot import it, and refuses to create one that exists.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InlinePolicy {
+    /// `Group`, `Role` or `User`.
+    pub of: String,
+    pub owner: String,
+    pub name: String,
+    pub document: Value,
+}
+
+impl InlinePolicy {
+    /// Returns the name of the copy that stands in for the policy until CloudFormation has created it.
+    pub fn name_of_copy(&self) -> String {
+        // Names have at most 128 letters.
+        format!("cdkd-{}", self.name.chars().take(120).collect::<String>())
+    }
+}
+
+/// The metadata of the template with the [`InlinePolicy`]s whose copies have to be deleted.
+const COPIES: &str = "cdkd:copies";
+
+/// Returns the inline policies that have a copy.
+pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
+    let copies = template.get("Metadata").and_then(|metadata| metadata.get(COPIES)).cloned();
+    copies.and_then(|copies| serde_json::from_value(copies).ok()).unwrap_or_default()
+}
+
+/// The metadata of the template for the import that has the logical ids of the protected resources.
+const PROTECTED: &str = "cdkd:protected";
+
+/// Returns the stack policy for a stack that has imported all of its resources with this template.
+///
+/// # Errors
+/// Returns `CannotRelease` if no policy is short enough.
+pub fn policy_after_release(template: &Value) -> Result<String> {
+    let listed: BTreeSet<&str> = json::strings(&template["Metadata"][PROTECTED]).collect();
+    // A policy may name only resources that the stack has.
+    let ids = template["Resources"].as_object().into_iter().flat_map(Map::keys).map(String::as_str);
+    let (protected, others): (Vec<&str>, Vec<&str>) = ids.partition(|id| listed.contains(id));
+    if protected.is_empty() {
+        return Ok(ALLOW_ALL.to_owned());
+    }
+
+    protecting(&protected, &others).ok_or_else(|| {
+        let count = protected.len();
+        let message = format!(
+            "no stack policy of {LONGEST_POLICY} characters can name the {count} protected resources"
+        );
+        Error::new(Code::CannotRelease, message).hint("move some of them to another stack first")
+    })
+}
+
+/// Returns the inline policies of a resource.
+fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
+    let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
+        let of = facts(&type_name).inline_policy_of?.to_owned();
+        let (name, owner) = identifier.split_once('|')?;
+        let document = state.properties()["PolicyDocument"].clone();
+        Some(InlinePolicy { of, owner: owner.to_owned(), name: name.to_owned(), document })
+    });
+    if schema::is_expanded(state.type_name()) { policies.collect() } else { Vec::new() }
+}
+
+/// What was deployed, for the update after the import.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Deployed {
+    pub template: Value,
+    pub parameters: Map<String, Value>,
+    pub tags: Map<String, Value>,
+    pub termination_protection: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notification_arns: Vec<String>,
+    /// The stacks from which this one and its nested stacks import.
+    pub needs: Vec<RecordKey>,
+    /// In this order, nested stacks come after those that they need.
+    pub moved: Vec<MovedResource>,
+    /// The single-resource stacks of resources that CloudFormation makes anew.
+    pub unused: Vec<String>,
+    /// The inline policies that CloudFormation makes anew.
+    #[serde(default)]
+    pub policies: Vec<InlinePolicy>,
+}
+
+/// Plans how a stack and its nested stacks go back. `records` has their records by path. Nested stacks come first.
+///
+/// # Errors
+/// Returns `CannotRelease` if CloudFormation could not manage the stack.
+pub fn release(
+    account: &Account,
+    root: &RecordKey,
+    records: &BTreeMap<StackPath, Record>,
+    revision: &Revision,
+) -> Result<Vec<HandBack>> {
+    check_releasable(root, records, revision)?;
+    hand_back_all(account, root, records, revision)
+}
+
+/// Refuses to give a stack another `AWS::StackId` if it passes that to a nested stack. No change set shows what this would replace
+/// there, because CloudFormation nests that stack only after cdkd has forgotten it.
+///
+/// # Errors
+/// Returns `CannotRelease`.
+pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
+    let resources = revision.templates.get("").and_then(|template| template["Resources"].as_object());
+    let gets_id = |resource: &Value| {
+        resource["Type"] == NESTED
+            && resource["Properties"]["Parameters"].to_string().contains("AWS::StackId")
+    };
+    let Some((logical_id, _)) = resources.into_iter().flatten().find(|(_, resource)| gets_id(resource))
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "{root} would get another `AWS::StackId`, and passes it to the nested stack `{logical_id}`, where it may replace resources"
+    );
+    Err(Error::new(Code::CannotRelease, message)
+        .hint("write the present id into the app as a text, and deploy that first"))
+}
+
+fn hand_back_all(
+    account: &Account,
+    root: &RecordKey,
+    records: &BTreeMap<StackPath, Record>,
+    revision: &Revision,
+) -> Result<Vec<HandBack>> {
+    let plans = records.iter().rev().map(|(path, record)| {
+        let key = path.record_key(root);
+        let (name, mut deployed) = match path.as_str() {
+            "" => (root.stack.to_string(), of_root(revision, needs(root, records)?)),
+            path => of_nested(records.get("").and_then(|parent| parent.view(path)))
+                .ok_or_else(|| too_deep(&key))?,
+        };
+        deployed.template = revision.templates.get(path).cloned().unwrap_or_default();
+        hand_back(account, &key, record, name, deployed)
+    });
+    plans.collect()
+}
+
+/// Returns what CloudFormation has to know of the root stack besides its template.
+fn of_root(revision: &Revision, needs: Vec<RecordKey>) -> Deployed {
+    Deployed {
+        parameters: revision.parameters.clone(),
+        tags: revision.tags.clone(),
+        termination_protection: revision.termination_protection,
+        notification_arns: revision.notification_arns.clone(),
+        needs,
+        ..Deployed::default()
+    }
+}
+
+/// Returns the name of a nested stack, and what else its resource state says about it.
+fn of_nested(state: Option<&ResourceState>) -> Option<(String, Deployed)> {
+    let name = name_of(state?.id());
+    let properties = state?.properties();
+    let tags = properties["Tags"].as_array().into_iter().flatten();
+    let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()))).collect();
+    let parameters = properties["Parameters"].as_object().cloned().unwrap_or_default();
+    Some((name, Deployed { parameters, tags, ..Deployed::default() }))
+}
+
+fn too_deep(key: &RecordKey) -> Error {
+    let message = format!(
+        "{key} is nested in another nested stack, and CloudFormation can import only one level of nested stacks"
+    );
+    Error::new(Code::CannotRelease, message).hint(
+        "let cdkd forget the whole stack with `cdkdctl destroy --retain-all`, and import its resources with `cdk import`",
+    )
+}
+
+/// Returns the name in the ARN of a stack. Names have at most 128 letters.
+fn name_of(stack_id: &str) -> String {
+    stack_id.split('/').nth(1).unwrap_or_default().chars().take(128).collect()
+}
+
+/// What becomes of a resource.
+enum Way {
+    Import(ImportedResource),
+    Move(MovedResource),
+    Anew,
+    /// It has [remained](crate::references::remains) in the stack.
+    Stay,
+}
+
+/// `place` is where CloudFormation will have the resource.
+fn way(key: &RecordKey, place: Address<'_>, state: &ResourceState) -> Result<Way> {
+    let logical_id = place.logical_id;
+    let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
+    let type_name = state.type_name();
+    let import = |identifier: IndexMap<String, String>| ImportedResource {
+        logical_id: logical_id.to_owned(),
+        type_name: type_name.to_string(),
+        identifier,
+    };
+    let moved = |identifier, stack: String| {
+        Ok(Way::Move(MovedResource { resource: import(identifier), definition: definition(state), stack }))
+    };
+    let stack = state.stack();
+    if state.is_unfinished() {
+        return refused(
+            format!("`{logical_id}` of {key} is not complete, because a deploy was interrupted"),
+            "deploy the app once more with cdkd",
+        );
+    }
+    if Address::of(state) == Some(place) {
+        return Ok(Way::Stay);
+    }
+    if type_name == NESTED {
+        return moved(IndexMap::new(), name_of(state.id()));
+    }
+    if type_name == WAIT_CONDITION {
+        return refused(
+            format!("CloudFormation would wait for the signals of `{logical_id}` of {key} again"),
+            "remove the wait condition from the app, and deploy it once more with cdkd",
+        );
+    }
+    if let Some(Address { stack, logical_id: former }) = Address::of(state) {
+        return refused(
+            format!(
+                "`{logical_id}` of {key} has remained in the stack `{stack}` of CloudFormation as `{former}`, and cannot move there"
+            ),
+            "move it back to that stack and that logical id first",
+        );
+    }
+    if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
+        if is_only_a_note(type_name, state.id(), state.properties()) {
+            return Ok(Way::Anew);
+        }
+        return refused(
+            format!(
+                "CloudFormation can neither import `{logical_id}` of {key} nor move it from another stack, because of its type {type_name}"
+            ),
+            "the stack has to stay with cdkd as long as the app has this resource",
+        );
+    }
+    if let Some(stack) = stack {
+        // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
+        let schema = schema::lookup(type_name).unwrap_or_default();
+        let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
+        return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
+    }
+    let has_name =
+        facts(type_name).coexists_without.is_none_or(|name| state.properties().get(name).is_some());
+    let is_found = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
+    if services::is_only_way(type_name) && has_name || facts(type_name).is_created_once || !is_found {
+        return refused(
+            format!(
+                "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"
+            ),
+            &format!(
+                "leave it in AWS with `cdkdctl release {} --resource {logical_id}`, and remove it from the app",
+                key.stack
+            ),
+        );
+    }
+    Ok(identifier_by_name(state).map_or(Way::Anew, |identifier| Way::Import(import(identifier))))
+}
+
+fn definition(state: &ResourceState) -> Value {
+    let mut definition = imported_resource(state);
+    definition["Metadata"] = json!({ IMPORTED: true });
+    definition
+}
+
+fn hand_back(
+    account: &Account,
+    key: &RecordKey,
+    record: &Record,
+    name: String,
+    mut deployed: Deployed,
+) -> Result<HandBack> {
+    let mut resources = Map::new();
+    let mut imported = Vec::new();
+    let mut anew = Vec::new();
+    let mut moved = IndexMap::new();
+    for (logical_id, state) in record.resource_states() {
+        match way(key, Address { stack: &name, logical_id }, state)? {
+            Way::Import(mut resource) => {
+                // An optional part of an identifier is empty, which no value of a request may be (`ResourceToImport`).
+                resource.identifier.retain(|_, value| !value.is_empty());
+                for value in resource.identifier.values_mut() {
+                    *value = located(PhysicalId::borrowed(value), account, &key.region).into();
+                }
+                resources.insert(logical_id.to_string(), definition(state));
+                imported.push(resource);
+            }
+            Way::Move(resource) => drop(moved.insert(logical_id.to_owned(), resource)),
+            Way::Stay => {}
+            Way::Anew => {
+                deployed.policies.extend(inline_policies(state));
+                deployed.unused.extend(state.stack().map(str::to_owned));
+                anew.push((logical_id.to_owned(), state.type_name().to_owned()));
+            }
+        }
+    }
+    if imported.is_empty() {
+        let nothing = json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" });
+        resources.insert("CdkdRelease".to_owned(), nothing);
+    }
+    let needs_of = |id: &ResourceAddress| {
+        (id.clone(), record.resource(id).map(|state| state.dependency_list()).unwrap_or_default())
+    };
+    let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
+    deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
+    let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
+    let protected = record.resource_states().filter(|(_, state)| state.is_protected());
+    let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id.as_str()).collect();
+    if !protected.is_empty() {
+        template["Metadata"][PROTECTED] = json!(protected);
+    }
+
+    if is_large(&template) {
+        template["Metadata"][DEPLOYED] = pack(&template["Metadata"][DEPLOYED]);
+    }
+    check_limits(key, record, &template, &deployed)?;
+    let anew = anew.into_iter().map(|(address, type_name)| (address.into(), type_name.into())).collect();
+    Ok(HandBack { key: key.clone(), name, template, imported, anew })
+}
+
+/// Refuses a release whose later steps CloudFormation would refuse for their size, when cdkd has forgotten the stack.
+fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
+    let mut complete = template.clone();
+    for (logical_id, state) in record.resource_states() {
+        if state.stack().is_some() || state.type_name() == NESTED {
+            complete["Resources"][logical_id.as_str()] = definition(state);
+        }
+    }
+
+    check_length(key, &complete)?;
+    check_length(key, &deployed.template_after(&complete))?;
+    policy_after_release(&complete).map(drop)
+}
+
+/// Returns the other stacks from which a stack and its nested stacks read.
+fn needs(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<RecordKey>> {
+    let mut needs = BTreeSet::new();
+    for record in records.values() {
+        let imports =
+            record.reads::<Import>()?.into_iter().map(|import| (import.source_stack, import.source_region));
+        let outputs =
+            record.reads::<OutputRead>()?.into_iter().map(|read| (read.source_stack, read.source_region));
+        for (stack, region) in imports.chain(outputs) {
+            let mut need = RecordKey::parse(&stack, &region)?;
+            while let Some(parent) = need.stack.parent() {
+                need.stack = parent;
+            }
+            needs.insert(need);
+        }
+    }
+    needs.remove(root);
+    Ok(needs.into_iter().collect())
+}
+
+impl Deployed {
+    /// Returns what was deployed, from the template of an import. Returns `None` for any other template.
+    pub fn of_template(template: &Value) -> Option<Self> {
+        serde_json::from_value(unpack(template.get("Metadata")?.get(DEPLOYED)?)?).ok()
+    }
+
+    /// Returns the names of the nested stacks.
+    pub fn nested(&self) -> impl Iterator<Item = &str> {
+        self.moved.iter().filter(|moved| moved.is_nested()).map(|moved| moved.stack.as_str())
+    }
+
+    /// Returns what is not yet in the template that CloudFormation has.
+    pub fn missing(&self, template: &Value) -> Vec<&MovedResource> {
+        let is_there =
+            |moved: &MovedResource| template["Resources"].get(&moved.resource.logical_id).is_some();
+        self.moved.iter().filter(|moved| !is_there(moved)).collect()
+    }
+
+    /// Returns the template that was deployed, with the values that it imports from other stacks where `exports` has them. A change
+    /// set can show what the template changes before these stacks have their exports.
+    pub fn preview(&self, exports: &Map<String, Value>) -> Value {
+        let mut template = self.template.clone();
+        fill(&mut template, exports);
+        // The change set would create these resources, and CloudFormation refuses names that exist.
+        for MovedResource { resource, .. } in &self.moved {
+            let properties = template["Resources"][resource.logical_id.as_str()].get_mut("Properties");
+            for (name, value) in properties.and_then(Value::as_object_mut).into_iter().flatten() {
+                if resource.identifier.contains_key(name) {
+                    *value = json!("cdkd-preview");
+                }
+            }
+        }
+        template
+    }
+
+    /// Returns the template that was deployed. Nested stacks keep the template with which they were imported.
+    pub fn template_after(&self, imported: &Value) -> Value {
+        let mut template = self.template.clone();
+        for MovedResource { resource, .. } in self.moved.iter().filter(|moved| moved.is_nested()) {
+            let url = &imported["Resources"][resource.logical_id.as_str()]["Properties"]["TemplateURL"];
+            template["Resources"][resource.logical_id.as_str()]["Properties"]["TemplateURL"] = url.clone();
+        }
+        if !self.policies.is_empty() {
+            // The names suffice to delete the copies.
+            let named = |policy: &InlinePolicy| json!(InlinePolicy { document: json!({}), ..policy.clone() });
+            template["Metadata"][COPIES] = self.policies.iter().map(named).collect();
+        }
+        template
+    }
+
+    /// Returns the values of the parameters as texts, without those that the template does not declare.
+    pub fn parameter_texts(&self) -> IndexMap<String, String> {
+        let text = |value: &Value| match value {
+            Value::Array(items) => items.iter().filter_map(json::scalar).collect::<Vec<_>>().join(","),
+            other => json::scalar(other).unwrap_or_default(),
+        };
+        let is_declared = |name: &String| self.template["Parameters"].get(name).is_some();
+        let declared = self.parameters.iter().filter(|(name, _)| is_declared(name));
+        declared.map(|(name, value)| (name.clone(), text(value))).collect()
+    }
+}
+
+/// Replaces imports by their values.
+fn fill(value: &mut Value, exports: &Map<String, Value>) {
+    let export = value.get("Fn::ImportValue").and_then(Value::as_str);
+    if let Some(known) = export.and_then(|name| exports.get(name)) {
+        *value = known.clone();
+        return;
+    }
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| fill(item, exports)),
+        Value::Object(members) => members.values_mut().for_each(|member| fill(member, exports)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plans without asking whether the templates have the resources of the records.
+    fn release(
+        account: &Account,
+        root: &RecordKey,
+        deployed: &BTreeMap<StackPath, (Record, Value)>,
+    ) -> Result<Vec<HandBack>> {
+        let records = deployed.iter().map(|(path, (record, _))| (path.clone(), record.clone())).collect();
+        let templates =
+            deployed.iter().map(|(path, (_, template))| (path.clone(), template.clone())).collect();
+        hand_back_all(account, root, &records, &Revision { templates, ..Revision::default() })
+    }
+    use crate::references::testing::key;
+    use crate::state::ResourceState;
+
+    fn record(states: &[(&str, &str, &str, Value)]) -> Record {
+        let mut record = Record::new(&key("Web"));
+        for (logical_id, type_name, physical_id, properties) in states {
+            let mut state = ResourceState::new(type_name, physical_id);
+            state.set_properties(properties.clone());
+            record.put_resource(&(*logical_id).into(), state);
+        }
+        record
+    }
+
+    fn account() -> Account {
+        "123456789012".parse().unwrap()
+    }
+
+    /// Returns the plan for a stack without nested ones.
+    fn plan(states: &[(&str, &str, &str, Value)], template: &Value) -> Result<HandBack> {
+        let deployed = BTreeMap::from([(StackPath::ROOT, (record(states), template.clone()))]);
+        Ok(release(&account(), &key("Web"), &deployed)?.remove(0))
+    }
+
+    #[test]
+    fn a_nested_stack_may_not_get_a_new_id_of_its_parent() {
+        for (value, is_accepted) in [(json!({ "Ref": "AWS::StackId" }), false), (json!("arn:stack"), true)] {
+            let child = json!({ "Type": NESTED, "Properties": { "Parameters": { "Parent": value } } });
+            let templates = [(StackPath::ROOT, json!({ "Resources": { "Child": child } }))];
+            let revision = Revision { templates: templates.into_iter().collect(), ..Revision::default() };
+            assert_eq!(check_new_stack_id(&key("Web"), &revision).is_ok(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn many_resources_are_imported_in_several_steps() {
+        let names: Vec<String> = (0..450).map(|number| format!("Q{number}")).collect();
+        let states = names.iter().map(|name| (name.as_str(), "AWS::SQS::Queue", name.as_str(), json!({})));
+        let plan = plan(&states.collect::<Vec<_>>(), &json!({})).unwrap();
+        let sizes = plan.imports().into_iter().map(|(template, added)| {
+            let resources = template["Resources"].as_object().unwrap();
+            assert!(added.iter().all(|resource| resources.contains_key(&resource.logical_id)));
+            (resources.len(), added.len())
+        });
+        assert_eq!(sizes.collect::<Vec<_>>(), [(200, 200), (400, 200), (450, 50)]);
+        assert_eq!(plan.imports().pop().unwrap().0, plan.template);
+    }
+
+    #[test]
+    fn a_large_template_fits_beside_its_resources_or_is_refused_at_once() {
+        let plan_with = |length: usize| {
+            let properties = json!({ "Value": "x".repeat(length) });
+            let template = json!({ "Resources": { "P": { "Properties": properties } } });
+            (plan(&[("P", "AWS::SSM::Parameter", "p", properties)], &template), template)
+        };
+
+        let (planned, template) = plan_with(900_000);
+        let of_import = planned.unwrap().template;
+        assert!(of_import.to_string().len() < 1_000_000);
+        assert!(Deployed::of_template(&of_import).unwrap().template == template);
+        assert_eq!(plan_with(1_000_000).0.err().map(|error| error.code()), Some(Code::CannotRelease));
+    }
+
+    #[test]
+    fn what_cannot_exist_twice_stays_with_cdkd() {
+        for (type_name, properties, is_possible) in [
+            ("AWS::EC2::NetworkAclEntry", json!({"RuleNumber": 1}), false),
+            ("AWS::CodeBuild::Project", json!({"Name": "p"}), false),
+            ("AWS::CodeBuild::Project", json!({}), true),
+            ("Custom::CrossRegionExportWriter", json!({}), false),
+        ] {
+            let plan = plan(&[("X", type_name, "x", properties)], &json!({}));
+            assert_eq!(plan.map(|plan| plan.anew.len()).ok(), is_possible.then_some(1), "{type_name}");
+        }
+    }
+
+    #[test]
+    fn cloudformation_imports_what_it_can_and_makes_the_rest_anew() {
+        let template = json!({"Resources": {}, "Parameters": {"Size": {}, "Zones": {}}});
+        let HandBack { template: of_import, imported, anew, .. } = plan(
+            &[
+                ("Q", "AWS::SQS::Queue", "https://q", json!({"DelaySeconds": 5})),
+                ("M", "AWS::ApiGateway::Resource", "api|res", json!({"RestApiId": "api"})),
+                ("P", "AWS::IAM::Policy", "p", json!({"PolicyName": "p", "Roles": ["r"]})),
+                ("C", "Custom::Thing", "c", json!({})),
+            ],
+            &template,
+        )
+        .unwrap();
+        let identifiers: Vec<String> = imported
+            .iter()
+            .map(|resource| format!("{} {:?}", resource.logical_id, resource.identifier))
+            .collect();
+        assert_eq!(
+            identifiers,
+            [r#"Q {"QueueUrl": "https://q"}"#, r#"M {"RestApiId": "api", "ResourceId": "res"}"#]
+        );
+        assert_eq!(anew, [("P".into(), "AWS::IAM::Policy".into()), ("C".into(), "Custom::Thing".into())]);
+        let policies = Deployed::of_template(&of_import).unwrap().policies;
+        let told: Vec<String> =
+            policies.iter().map(|policy| format!("{} {} {}", policy.of, policy.owner, policy.name)).collect();
+        assert_eq!(told, ["Role r p"]);
+        let after = Deployed::of_template(&of_import).unwrap().template_after(&of_import);
+        assert_eq!(copied_policies(&after), [InlinePolicy { document: json!({}), ..policies[0].clone() }]);
+        let queue = json!({
+            "Type": "AWS::SQS::Queue", "DeletionPolicy": "Retain", "Properties": {"DelaySeconds": 5},
+            "Metadata": {"cdkd:imported": true},
+        });
+        assert_eq!(of_import["Resources"]["Q"], queue);
+        let mut deployed = Deployed::of_template(&of_import).unwrap();
+        assert_eq!((&deployed.template, Deployed::of_template(&template)), (&template, None));
+        deployed.parameters = Map::from_iter([
+            ("Size".into(), json!(2)),
+            ("Zones".into(), json!(["a", "b"])),
+            ("Old".into(), json!("x")),
+        ]);
+        assert_eq!(format!("{:?}", deployed.parameter_texts()), r#"{"Size": "2", "Zones": "a,b"}"#);
+    }
+
+    #[test]
+    fn a_preview_has_the_values_that_other_stacks_export() {
+        let topic = json!({"Type": "AWS::SNS::Topic", "Properties": {
+            "TopicName": [{"Fn::ImportValue": "x"}], "KmsMasterKeyId": {"Fn::ImportValue": "unknown"},
+        }});
+        let plan = plan(&[("T", "AWS::SNS::Topic", "arn:t", json!({}))], &json!({"Resources": {"T": topic}}));
+        let deployed = Deployed::of_template(&plan.unwrap().template).unwrap();
+        let preview = deployed.preview(&Map::from_iter([("x".to_owned(), json!("one"))]));
+        let properties = &preview["Resources"]["T"]["Properties"];
+        let unknown = json!({"Fn::ImportValue": "unknown"});
+        assert_eq!(*properties, json!({"TopicName": ["one"], "KmsMasterKeyId": unknown}));
+    }
+
+    #[test]
+    fn what_cloudformation_has_in_other_stacks_is_moved_later() {
+        let mut group = ResourceState::new("AWS::AutoScaling::AutoScalingGroup", "group");
+        group.set_properties(
+            json!({"MinSize": 1, "UpdatePolicy": {}, "StackName": "cdkd-resource-Web-Group"}),
+        );
+        group.set_stack("cdkd-resource-Web-Group");
+        let mut handle = ResourceState::new("AWS::CloudFormation::WaitConditionHandle", "https://signals");
+        handle.set_stack("cdkd-resource-Web-Handle");
+        let mut nested = ResourceState::new(NESTED, "arn:aws:cloudformation:eu-west-1:1:stack/Web-Child/1");
+        nested.set_properties(json!({
+            "Parameters": {"Size": "2"}, "Tags": [{"Key": "a", "Value": "b"}], "TemplateURL": "https://old",
+        }));
+        let mut root = Record::new(&key("Web"));
+        for (logical_id, state) in [("Group", group), ("Handle", handle), ("Child", nested)] {
+            root.put_resource(&logical_id.into(), state);
+        }
+        let child = record(&[("Q", "AWS::SQS::Queue", "https://q", json!({}))]);
+        let mut deployed = BTreeMap::from([
+            (StackPath::ROOT, (root, json!({"Resources": {"Child": {"Type": NESTED}}}))),
+            ("Child".into(), (child, json!({"Resources": {"Q": {}}}))),
+        ]);
+        let plans = release(&account(), &key("Web"), &deployed).unwrap();
+        let names: Vec<&str> = plans.iter().map(|plan| plan.name.as_str()).collect();
+        assert_eq!(names, ["Web-Child", "Web"]);
+        let of_child = Deployed::of_template(&plans[0].template).unwrap();
+        assert_eq!((&of_child.parameters["Size"], &of_child.tags["a"]), (&json!("2"), &json!("b")));
+
+        let HandBack { imported, template, .. } = &plans[1];
+        assert!(imported.is_empty());
+        assert_eq!(template["Resources"]["CdkdRelease"]["Type"], "AWS::CloudFormation::WaitConditionHandle");
+        let of_root = Deployed::of_template(template).unwrap();
+        assert_eq!(of_root.unused, ["cdkd-resource-Web-Handle"]);
+        assert_eq!(of_root.nested().collect::<Vec<_>>(), ["Web-Child"]);
+        let moved = of_root.missing(template);
+        assert_eq!((moved[0].stack.as_str(), moved.len()), ("cdkd-resource-Web-Group", 2));
+        assert_eq!(moved[0].resource.identifier["AutoScalingGroupName"], "group");
+        assert_eq!(moved[0].definition["Properties"], json!({"MinSize": 1}));
+
+        let mut after = template.clone();
+        after["Resources"]["Child"] = json!({"Properties": {"TemplateURL": "https://new"}});
+        assert_eq!(of_root.missing(&after).len(), 1);
+        assert_eq!(
+            of_root.template_after(&after)["Resources"]["Child"]["Properties"]["TemplateURL"],
+            "https://new"
+        );
+        let grandchild = deployed["Child"].clone();
+        deployed.insert("Child~Grand".into(), grandchild);
+        let error = release(&account(), &key("Web"), &deployed).unwrap_err();
+        assert!(error.message().contains("Web~Child~Grand"), "{error}");
+    }
+
+    #[test]
+    fn what_cloudformation_could_not_manage_stays_with_cdkd() {
+        for (type_name, part) in
+            [("AWS::DocDB::DBCluster", "nor move it"), (WAIT_CONDITION, "signals of `R`")]
+        {
+            let error = plan(&[("R", type_name, "r", json!({}))], &json!({})).unwrap_err();
+            assert!(error.code() == Code::CannotRelease && error.message().contains(part), "{error}");
+        }
+    }
+}

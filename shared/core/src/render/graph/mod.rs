@@ -1,0 +1,537 @@
+//! Shows people and their tools which stacks depend on which, before they change anything.
+//!
+//! A [`Picture`] has the references of all stacks. It comes in four forms: JSON, DOT for Graphviz, Mermaid,
+//! and a page for browsers that needs no other files.
+
+mod layout;
+mod page;
+mod routes;
+mod text;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::address::ResourceAddress;
+use crate::error::{Code, Error, Result};
+use crate::name::{ExportName, RecordKey};
+use crate::references::edges::Extract;
+use crate::references::export_state::lock_of;
+use crate::references::extract::{RecordReferences, digest};
+use crate::references::read_values::Match;
+use crate::references::readers::{self, Outputs};
+use crate::references::scan::cannot_say;
+use crate::state::{CfnImport, Import, OutputRead};
+
+/// The form in which a picture is returned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase", const_into_str)]
+pub enum Format {
+    #[default]
+    Json,
+    Dot,
+    Mermaid,
+    Html,
+}
+
+impl Format {
+    pub const ALL: [Self; 4] = [Self::Json, Self::Dot, Self::Mermaid, Self::Html];
+
+    /// Returns the name that inputs use for the format. It is also the extension of such files.
+    pub const fn name(self) -> &'static str {
+        self.into_str()
+    }
+
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.name() == name)
+    }
+}
+
+/// The references between all stacks.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Picture {
+    /// The stacks in the order of their keys.
+    stacks: Vec<StackNode>,
+    warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct StackNode {
+    key: RecordKey,
+    /// The exports that other stacks can import now.
+    exports: Vec<ExportName>,
+    /// The exports that a run is taking away, or was taking away when it died.
+    withdrawing: Vec<ExportName>,
+    retired: Vec<Retired>,
+    reads: Vec<Read>,
+}
+
+/// A retired export, and what it waits for.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Retired {
+    pub export: ExportName,
+    pub resources: BTreeSet<ResourceAddress>,
+    pub importers: BTreeSet<RecordKey>,
+    /// Whether stacks of CloudFormation may import it.
+    #[serde(skip)]
+    is_in_proxy: bool,
+}
+
+/// What a client reads of [`Picture::to_json`].
+#[derive(Debug, Default, Deserialize)]
+pub struct PictureView {
+    stacks: Vec<StackView>,
+}
+
+#[derive(Debug, Deserialize)]
+struct StackView {
+    #[serde(flatten)]
+    key: RecordKey,
+    #[serde(default)]
+    retired: Vec<Retired>,
+}
+
+impl PictureView {
+    /// Returns the retired exports of a stack and of its nested stacks.
+    pub fn retired(&self, root: &RecordKey) -> Vec<&Retired> {
+        let tree = self.stacks.iter().filter(|stack| lock_of(&stack.key) == *root);
+        tree.flat_map(|stack| &stack.retired).collect()
+    }
+}
+
+/// An export or output that a stack reads from another one.
+#[derive(Clone, Debug, PartialEq)]
+struct Read {
+    kind: Kind,
+    /// The name of the export or output.
+    name: String,
+    source: VertexId,
+    /// Whether the stack was deployed with an earlier value of the export or output.
+    stale: bool,
+    /// Whether the source has no record, or has a record without this export.
+    missing: bool,
+    /// Whether the export stays only for the stacks that import it.
+    retired: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum VertexId {
+    Stack(RecordKey),
+    /// A stack that CloudFormation manages in this region.
+    CloudFormation(String),
+    /// The stack and region as the record spells them, if they are not valid names.
+    Odd(String, String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    /// An `Fn::ImportValue`. It protects the producer.
+    Strong,
+    /// An `Fn::GetStackOutput`. It does not protect the producer.
+    Weak,
+    /// An `Fn::ImportValue` whose value came from CloudFormation.
+    Foreign,
+}
+
+/// Creates a picture from the records of all stacks.
+///
+/// # Errors
+/// Returns [`Code::StrongReferenceScanIncomplete`], which names a record that cannot be read. A picture
+/// without it would look complete.
+pub fn of<'r>(
+    records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
+) -> Result<Picture> {
+    let mut extracts = BTreeMap::new();
+    for (key, record) in records {
+        let record = record.map_err(|error| unreadable(key, error))?;
+        let reads = record.reads.as_ref().map_err(|error| unreadable(key, error))?;
+        extracts.insert(key, (record, reads));
+    }
+    let source = |stack: &str, region: &str| match RecordKey::parse(stack, region) {
+        Ok(key) => VertexId::Stack(key),
+        Err(_) => VertexId::Odd(stack.to_owned(), region.to_owned()),
+    };
+    let of = |source: &VertexId| match source {
+        VertexId::Stack(key) => extracts.get(key).map(|(record, _)| *record),
+        _ => None,
+    };
+    let mut stacks = Vec::new();
+    let mut silent = Vec::new();
+    for (key, (record, reads)) in &extracts {
+        let mut all = Vec::new();
+        for Import { export_name, source_stack, source_region } in &reads.imports {
+            let source = source(source_stack, source_region);
+            let producer = of(&source);
+            let value = producer.and_then(|producer| producer.exports.get(export_name.as_str()));
+            let built_on = record.built_on.get(export_name.as_str());
+            // Older deploys did not record the value that they used. Then the import counts as stale if any
+            // consumer may still have an earlier value of the export.
+            let superseded = producer
+                .is_some_and(|producer| producer.superseded.contains(ExportName::borrowed(export_name)));
+            let withdrawn = producer
+                .is_some_and(|producer| producer.withdrawing.contains(ExportName::borrowed(export_name)));
+            all.push(Read {
+                stale: value
+                    .is_some_and(|value| built_on.map_or(superseded, |built_on| digest(value) != *built_on)),
+                missing: value.is_none() && !withdrawn,
+                retired: producer.is_some_and(|producer| producer.retired.contains_key(export_name.as_str())),
+                ..Read::new(Kind::Strong, export_name, source)
+            });
+        }
+        for read @ OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
+            let source = source(source_stack, source_region);
+            let missing = of(&source).is_none();
+            // CloudFormation still has that stack.
+            if missing && reads.is_from_cloudformation(read) {
+                continue;
+            }
+            all.push(Read { missing, ..Read::new(Kind::Weak, output_name, source) });
+        }
+        for CfnImport { export_name, source_region } in &reads.cfn_imports {
+            let source = VertexId::CloudFormation(source_region.clone());
+            all.push(Read::new(Kind::Foreign, export_name, source));
+        }
+        if !record.says_imports {
+            silent.push((*key).clone());
+        }
+        let retired = record.retired.iter().map(|(export, resources)| {
+            let is_it = |import: &Import| {
+                import.export_name == *export && key.region.as_str() == import.source_region
+            };
+            let importers = extracts.iter().filter(|(_, (_, reads))| reads.imports.iter().any(is_it));
+            Retired {
+                export: export.clone(),
+                resources: resources.clone(),
+                importers: importers.map(|(key, _)| (*key).clone()).collect(),
+                is_in_proxy: extracts.get(&lock_of(key)).is_some_and(|(root, _)| root.has_proxy),
+            }
+        });
+        stacks.push(StackNode {
+            retired: retired.collect(),
+            key: (*key).clone(),
+            exports: record.exports.keys().cloned().collect(),
+            withdrawing: record.withdrawing.clone(),
+            reads: all,
+        });
+    }
+    let warnings = cannot_say("what these import", &silent).into_iter().collect();
+    Ok(Picture { stacks, warnings })
+}
+
+fn unreadable(key: &RecordKey, error: &Error) -> Error {
+    Error::new(
+        Code::StrongReferenceScanIncomplete,
+        format!("what {key} refers to cannot be determined: {}", error.message()),
+    )
+    .hint("repair the record, from an earlier version of the object if need be")
+    .detail("stack", key.stack.as_str())
+    .detail("region", key.region.as_str())
+}
+
+impl Picture {
+    /// Marks the reads whose outputs are gone, or have other values by now.
+    pub fn compare_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
+        for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
+            let Ok(at) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else { continue };
+            let value = reader.value_in(outputs);
+            let source = VertexId::Stack(reader.source.clone());
+            for read in &mut self.stacks[at].reads {
+                if read.kind == Kind::Weak && read.name == reader.output && read.source == source {
+                    read.missing = value.is_none();
+                    read.stale = value.is_some() && reader.compare(value) == Match::Other;
+                }
+            }
+        }
+    }
+
+    /// Returns the retired exports that stacks of CloudFormation may import, each with its stack and its importers so far.
+    pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, ExportName, &mut BTreeSet<RecordKey>)> {
+        let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
+            let in_proxy = retired.iter_mut().filter(|retired| retired.is_in_proxy);
+            in_proxy.map(|retired| (key.clone(), retired.export.clone(), &mut retired.importers))
+        });
+        of_stacks.collect()
+    }
+
+    /// Returns the document of [`Self::to_json`] for [`Format::Json`], and text for the other formats.
+    pub fn render(&self, format: Format) -> Value {
+        match format {
+            Format::Json => self.to_json(),
+            Format::Dot => text::dot(self).into(),
+            Format::Mermaid => text::mermaid(self).into(),
+            Format::Html => page::html(self).into(),
+        }
+    }
+
+    /// Returns `{stacks: [{stack, region, imports: [{export, stack, region, stale?, missing?}], outputReads:
+    /// [{output, stack, region, stale?, missing?}], cfnImports: [{export, region}], exports: [name], withdrawing:
+    /// [name]}], warnings: [text]}`.
+    ///
+    /// Only `imports` protect their producers. `stale` means that the stack was deployed with an earlier value, and
+    /// `missing` that the source is not there or lacks the export. `exports` are the names that others can import now.
+    pub fn to_json(&self) -> Value {
+        let stacks: Vec<Value> = self.stacks.iter().map(StackNode::to_json).collect();
+        json!({ "stacks": stacks, "warnings": self.warnings })
+    }
+}
+
+impl StackNode {
+    fn to_json(&self) -> Value {
+        let of = |kind: Kind| -> Vec<Value> {
+            let reads = self.reads.iter().filter(|read| read.kind == kind);
+            reads.map(Read::to_json).collect()
+        };
+        let mut document = json!({
+            "stack": self.key.stack.as_str(),
+            "region": self.key.region.as_str(),
+            "imports": of(Kind::Strong),
+            "outputReads": of(Kind::Weak),
+            "cfnImports": of(Kind::Foreign),
+            "exports": self.exports,
+            "withdrawing": self.withdrawing,
+        });
+        if !self.retired.is_empty() {
+            document["retired"] = json!(self.retired);
+        }
+        document
+    }
+}
+
+impl Read {
+    fn new(kind: Kind, name: &str, source: VertexId) -> Self {
+        Self { kind, name: name.to_owned(), source, stale: false, missing: false, retired: false }
+    }
+
+    fn to_json(&self) -> Value {
+        let name = if self.kind == Kind::Weak { "output" } else { "export" };
+        let mut document = match &self.source {
+            VertexId::Stack(key) => {
+                json!({ name: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
+            }
+            VertexId::CloudFormation(region) => json!({ name: self.name, "region": region }),
+            VertexId::Odd(stack, region) => json!({ name: self.name, "stack": stack, "region": region }),
+        };
+        for (field, holds) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
+            if holds {
+                document[field] = json!(true);
+            }
+        }
+        document
+    }
+
+    /// Returns a short text that says what is wrong with the reference, if anything is.
+    fn problem(&self) -> Option<&'static str> {
+        if self.missing {
+            Some("missing")
+        } else if self.stale {
+            Some("old value")
+        } else if self.retired {
+            Some("retired")
+        } else {
+            None
+        }
+    }
+}
+
+/// A box of the drawing: a stack with a record, or a source that only the record of another stack names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Vertex {
+    name: String,
+    region: String,
+}
+
+impl Vertex {
+    fn of(key: &RecordKey) -> Self {
+        Self { name: key.stack.to_string(), region: key.region.to_string() }
+    }
+
+    /// Returns the name without what CDK adds to that of a nested stack.
+    fn short_name(&self) -> String {
+        let short = |part: &'_ str| {
+            let own = part
+                .split_once("NestedStack")
+                .filter(|(own, rest)| !own.is_empty() && rest.contains("NestedStackResource"));
+            own.map_or(part, |(own, _)| own).to_owned()
+        };
+        self.name.split('~').map(short).collect::<Vec<_>>().join("~")
+    }
+
+    fn source(source: &VertexId) -> Self {
+        match source {
+            VertexId::Stack(key) => Self::of(key),
+            VertexId::CloudFormation(region) => {
+                Self { name: "CloudFormation".to_owned(), region: region.clone() }
+            }
+            VertexId::Odd(stack, region) => Self { name: stack.clone(), region: region.clone() },
+        }
+    }
+}
+
+/// A line of the drawing. It stands for everything that a stack reads from another one in the same way.
+struct Line<'p> {
+    kind: Kind,
+    problem: Option<&'static str>,
+    names: Vec<&'p str>,
+}
+
+/// The boxes, and the lines between them. The key of a line begins with the positions of its two boxes: first
+/// the stack that reads, then the one from which it reads.
+struct Drawing<'p> {
+    places: Vec<(Vertex, Option<&'p StackNode>)>,
+    lines: BTreeMap<(usize, usize, Kind, Option<&'static str>), Line<'p>>,
+}
+
+impl<'p> Drawing<'p> {
+    fn of(picture: &'p Picture) -> Self {
+        let mut places: BTreeMap<Vertex, Option<&StackNode>> = BTreeMap::new();
+        for stack in &picture.stacks {
+            places.insert(Vertex::of(&stack.key), Some(stack));
+            for read in &stack.reads {
+                places.entry(Vertex::source(&read.source)).or_default();
+            }
+        }
+        let positions: BTreeMap<Vertex, usize> = places.keys().cloned().zip(0..).collect();
+        let mut lines: BTreeMap<_, Line<'_>> = BTreeMap::new();
+        for stack in &picture.stacks {
+            let from = positions.get(&Vertex::of(&stack.key)).copied().unwrap_or_default();
+            for read in &stack.reads {
+                let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
+                let problem = read.problem();
+                let new = Line { kind: read.kind, problem, names: Vec::new() };
+                lines.entry((from, to, read.kind, problem)).or_insert(new).names.push(&read.name);
+            }
+        }
+        Self { places: places.into_iter().collect(), lines }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::references::testing::{consumer, key, producer, record, record_of};
+    use crate::state::Record;
+
+    pub(super) fn picture(records: &[(RecordKey, Record)]) -> Result<Picture> {
+        let extracts: Vec<_> =
+            records.iter().map(|(key, record)| (key, RecordReferences::of(record))).collect();
+        of(extracts.iter().map(|(key, extract)| (*key, Ok(extract))))
+    }
+
+    /// Creates a picture in which two stacks import from `Net`, one of them with an old value. It also has a read of
+    /// an output, an import from CloudFormation, a missing export, one that is being withdrawn, and markup in a name.
+    pub(super) fn sample() -> Picture {
+        let built = |stack: &str, imports: &[(&str, &str)], value: &str| {
+            let mut record = consumer(stack, imports);
+            let built_on = json!({"Net:VpcId": digest(&json!(value))});
+            record.set_deploy(&crate::state::Deploy {
+                stack_id: "id".into(),
+                built_on: built_on.as_object().cloned().unwrap(),
+                ..Default::default()
+            });
+            record
+        };
+        let weak = json!({
+            "outputReads": [{"sourceStack": "Net", "sourceRegion": "us-east-1", "outputName": "Cidr"}],
+            "cfnImports": [{"exportName": "Old<b>\"", "sourceRegion": "us-east-1"}],
+            "imports": [{"exportName": "Gone", "sourceStack": "Lost", "sourceRegion": "us-east-1"}],
+        });
+        let going = record("Going", json!({"withdrawing": {"Going:X": "v"}}));
+        picture(&[
+            (key("Net"), producer("Net", &["Net:VpcId", "Net:Subnet"])),
+            (key("Web"), built("Web", &[("Net:VpcId", "Net"), ("Net:Subnet", "Net")], "value-of-Net:VpcId")),
+            (key("Jobs"), built("Jobs", &[("Net:VpcId", "Net"), ("Going:X", "Going")], "as it was")),
+            (key("Report"), record("Report", weak)),
+            (key("Going"), going),
+            (key("Alone"), producer("Alone", &[])),
+        ])
+        .unwrap()
+    }
+
+    #[test]
+    fn imports_reads_and_exports_of_every_stack() {
+        let reader = record(
+            "R",
+            json!({ "outputReads": [{"sourceStack": "P", "sourceRegion": "eu-west-1", "outputName": "O"}] }),
+        );
+        let records = [
+            (key("C"), consumer("C", &[("X", "P")])),
+            (key("P"), producer("P", &["X", "Y"])),
+            (key("R"), reader),
+        ];
+        let expected = json!({
+            "stacks": [
+                {"stack": "C", "region": "us-east-1", "imports": [{"export": "X", "stack": "P", "region": "us-east-1"}],
+                 "outputReads": [], "cfnImports": [], "exports": [], "withdrawing": []},
+                {"stack": "P", "region": "us-east-1", "imports": [], "outputReads": [], "cfnImports": [],
+                 "exports": ["X", "Y"], "withdrawing": []},
+                {"stack": "R", "region": "us-east-1", "imports": [],
+                 "outputReads": [{"output": "O", "stack": "P", "region": "eu-west-1", "missing": true}],
+                 "cfnImports": [], "exports": [], "withdrawing": []},
+            ],
+            "warnings": [],
+        });
+        assert_eq!(picture(&records).unwrap().to_json(), expected);
+    }
+
+    #[test]
+    fn e18_who_holds_an_old_value_and_who_names_what_is_not_there() {
+        let picture = sample().to_json();
+        let of = |stack: &str| {
+            picture["stacks"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .find(|entry| entry["stack"] == stack)
+                .unwrap()
+                .clone()
+        };
+        assert_eq!(
+            of("Jobs")["imports"],
+            json!([
+                {"export": "Going:X", "stack": "Going", "region": "us-east-1"},
+                {"export": "Net:VpcId", "stack": "Net", "region": "us-east-1", "stale": true},
+            ])
+        );
+        assert!(of("Web")["imports"].as_array().unwrap().iter().all(|import| import.get("stale").is_none()));
+        assert_eq!(of("Report")["imports"][0]["missing"], true);
+        assert_eq!(of("Report")["cfnImports"], json!([{"export": "Old<b>\"", "region": "us-east-1"}]));
+        assert_eq!(of("Going")["withdrawing"], json!(["Going:X"]));
+        // If the consumer did not record the value, the earlier values in the producer's record decide.
+        let fields = |superseded: Value| json!({"outputs": {"X": "new", "Y": "y"}, "exportNames": ["X", "Y"], "superseded": superseded});
+        for (superseded, stale) in
+            [(json!({"X": ["old"]}), true), (json!({"Y": ["old"]}), false), (json!({}), false)]
+        {
+            let records =
+                [(key("P"), record("P", fields(superseded))), (key("C"), consumer("C", &[("X", "P")]))];
+            let picture = super::tests::picture(&records).unwrap().to_json();
+            assert_eq!(picture["stacks"][0]["imports"][0].get("stale").is_some(), stale, "{picture}");
+        }
+    }
+
+    #[test]
+    fn formats_have_names() {
+        for format in Format::ALL {
+            assert_eq!(Format::parse(format.name()), Some(format));
+        }
+        assert_eq!(Format::parse("svg"), None);
+    }
+
+    #[test]
+    fn e21_a_record_that_cannot_be_read_makes_no_picture() {
+        let broken = Record::parse(b"{", &key("C")).unwrap_err();
+        let error = of([(&key("C"), Err(&broken))]).unwrap_err();
+        assert_eq!(error.code(), Code::StrongReferenceScanIncomplete);
+        assert!(error.message().contains("C (us-east-1)"), "{error}");
+        let odd = record("C", json!({ "outputReads": [{}] }));
+        let error = of([(&key("C"), Ok(&RecordReferences::of(&odd)))]).unwrap_err();
+        assert_eq!(error.code(), Code::StrongReferenceScanIncomplete);
+    }
+
+    #[test]
+    fn e35_records_that_cannot_say_are_named() {
+        let old = record_of(3, "Old", json!({}));
+        let picture = of([(&key("Old"), Ok(&RecordReferences::of(&old)))]).unwrap().to_json();
+        assert!(picture["warnings"][0].as_str().unwrap().ends_with("Old (us-east-1)"), "{picture}");
+    }
+}

@@ -1,0 +1,174 @@
+//! Writes plans as a comment for a pull request. All text of the app stands in code, so none of it is markup or mentions
+//! anybody.
+
+use std::fmt::Write as _;
+
+use super::readable::readable;
+use super::summary::{summary, totals};
+use super::text::{Remarks, details, headline, permissions};
+use super::words::title;
+use crate::html::escaped;
+use crate::stack_plan::view::stack_view::StackView;
+use crate::text::{WIDTH, clipped, one_line, several};
+
+/// The most bytes of a comment. GitHub accepts 65,536 characters, and the rest is for the last sentence and for what a
+/// pipeline adds.
+const LIMIT: usize = 64_000;
+/// The most characters of a line in the summary.
+const LONGEST_LINE: usize = 2000;
+
+/// Returns the comment for the plans of a run: the summary, and the details of each stack folded below it.
+pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let plans = &readable(plans, remarks.verbose);
+    let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
+    parts.extend(
+        remarks.reasons(plans).map(|reason| format!("- **A deploy would be refused:** {}\n", code(reason))),
+    );
+    let rows = summary(plans);
+    let plan_id = if remarks.refusals == 0 && !rows.is_empty() { remarks.plan_id } else { None };
+    // Whatever has to be left out, the short rows stay.
+    let (warnings, facts): (Vec<_>, Vec<_>) =
+        rows.iter().partition(|row| row.is_warning || row.lines.len() > 1);
+    for row in facts {
+        parts.extend(row.lines.iter().map(|line| format!("- **{}:** {}\n", row.label, code(line))));
+    }
+    parts.extend(plan_id.map(|id| format!("- **plan:** {}\n", code(id))));
+    for row in warnings {
+        parts.push(format!("- {}**{}:**\n", if row.is_warning { "⚠️ " } else { "" }, row.label));
+        parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code(line))));
+    }
+    let rights: usize = plans.iter().map(|plan| plan.rights.len()).sum();
+    if rights > 0 {
+        parts.push(folded(&several(rights, "wider permission"), &permissions(plans, Some(WIDTH))));
+    }
+    for plan in plans {
+        let details = details(plan, remarks.verbose);
+        if !details.is_empty() {
+            parts.push(folded(
+                &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))),
+                &details,
+            ));
+        }
+    }
+    let notes: Vec<_> =
+        remarks.notices.iter().chain(remarks.of_run(plans)).map(|remark| one_line(remark)).collect();
+    if !notes.is_empty() {
+        parts.push(folded(&several(notes.len(), "note"), &notes.join("\n")));
+    }
+    within_limit(&parts)
+}
+
+/// Returns the comment for a plan that could not be made.
+pub fn failure_as_markdown(error: &str) -> String {
+    let error: String = error.chars().take(LIMIT / 32).collect();
+    let lines: Vec<_> = error.lines().map(one_line).collect();
+    format!("### The plan has failed\n\n{}", fenced(&lines.join("\n")))
+}
+
+/// Joins the parts that fit, and says how many do not.
+fn within_limit(parts: &[String]) -> String {
+    let mut out = String::new();
+    let mut omitted = 0;
+    for part in parts {
+        if out.len() + part.len() <= LIMIT {
+            out.push_str(part);
+        } else {
+            omitted += 1;
+        }
+    }
+    if omitted > 0 {
+        let parts = several(omitted, "part");
+        let _ = writeln!(
+            out,
+            "\n**This comment is too long, and lacks {parts} of the plan.** `cdkdctl plan` shows all of it."
+        );
+    }
+    out
+}
+
+fn folded(heading: &str, text: &str) -> String {
+    format!("\n<details><summary>{}</summary>\n\n{}\n</details>\n", escaped(&one_line(heading)), fenced(text))
+}
+
+fn fenced(text: &str) -> String {
+    let fence = backticks(text, 3);
+    format!("{fence}\n{}\n{fence}\n", text.trim_end())
+}
+
+fn code(text: &str) -> String {
+    let line = clipped(&one_line(text), LONGEST_LINE);
+    let quote = backticks(&line, 1);
+    let space = if line.contains('`') { " " } else { "" };
+    format!("{quote}{space}{line}{space}{quote}")
+}
+
+/// Returns more backticks than a text has in a row (`CommonMark`, "Code spans" and "Fenced code blocks").
+fn backticks(text: &str, fewest: usize) -> String {
+    let longest = text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
+    "`".repeat(fewest.max(longest + 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use pulldown_cmark::{Event, Parser, Tag, TagEnd};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::stack_plan::view::from_json;
+
+    fn plan(stack: &str, text: &str, resources: usize) -> StackView {
+        let property = json!({ "path": "Name", "before": "a", "after": text });
+        let table = json!({ "id": "T", "path": text, "type": "AWS::DynamoDB::Table", "operation": "replace", "because": ["Name"],
+            "losesData": true, "properties": [property] });
+        let queue =
+            json!({ "id": "Q", "type": "AWS::SQS::Queue", "operation": "update", "properties": [property] });
+        let resources: Vec<&Value> = std::iter::repeat_n(&queue, resources).chain([&table]).collect();
+        from_json(&json!({
+            "stack": stack, "region": "eu-west-1", "account": "123456789012", "changes": true, "resources": resources,
+            "rights": [{ "id": "Role", "change": "attach", "what": text }],
+        }))
+    }
+
+    #[test]
+    fn the_summary_comes_first_and_details_are_folded() {
+        insta::assert_snapshot!(markdown(
+            &[plan("Web", "Orders", 1)],
+            Remarks { plan_id: Some("4f1c"), ..Remarks::default() }
+        ));
+    }
+
+    #[test]
+    fn a_large_plan_keeps_its_summary_and_says_what_it_lacks() {
+        let plans: Vec<StackView> =
+            (0..100).map(|number| plan(&format!("S{number}"), &format!("Table{number}"), 100)).collect();
+        let comment = markdown(&plans, Remarks::default());
+        assert!(
+            comment.len() < 65_536 && comment.contains("`Table99 (AWS::DynamoDB::Table): its data is lost`")
+        );
+        assert!(comment.contains("This comment is too long"), "{comment}");
+    }
+
+    proptest! {
+        #[test]
+        fn text_of_the_app_stays_in_code(text in "(`|```|\n|\r|\u{202e}|</details>|@team|<b>|\\||\\\\| |~~~){0,12}") {
+            let text = format!("{text}USER{text}");
+            let warnings = [format!("{}{text}", crate::stack_plan::view::REFUSED)];
+            let of_plan = markdown(&[plan("Web", &text, 1)], Remarks { warnings: &warnings, ..Remarks::default() });
+            for comment in [of_plan, failure_as_markdown(&text)] {
+                prop_assert!(!comment.contains(['\u{202e}', '\r']), "{}", comment);
+                let mut is_code = false;
+                for event in Parser::new(&comment) {
+                    match event {
+                        Event::Start(Tag::CodeBlock(_)) => is_code = true,
+                        Event::End(TagEnd::CodeBlock) => is_code = false,
+                        Event::Text(part) | Event::Html(part) | Event::InlineHtml(part) if !is_code => {
+                            prop_assert!(!["USER", "@team", "<b>"].iter().any(|pattern| part.contains(pattern)), "{}", comment);
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! Renders the [views](crate::stack_plan::view) of plans as text, as Markdown and as a page. Equal views give equal bytes.
+
+mod groups;
+mod lines;
+mod markdown;
+mod page;
+mod readable;
+pub(crate) mod right;
+mod summary;
+mod text;
+mod words;
+
+pub use markdown::{failure_as_markdown, markdown};
+pub use page::page;
+pub use text::{Remarks, report, report_in, security, security_in, text};

@@ -1,0 +1,223 @@
+//! Writes plans as a page for browsers. It is made from their views alone.
+
+use std::fmt::Write as _;
+
+use serde_json::Value;
+
+use super::groups::{Grouped, without_position};
+use super::readable::readable;
+use super::right;
+use super::summary::{summary, totals};
+use super::text::{Remarks, headline, warnings};
+use super::words::{
+    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
+    other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
+};
+use crate::html::{escaped, fill};
+use crate::stack_plan::Operation;
+use crate::stack_plan::view::assets::is_new_code;
+use crate::stack_plan::view::differences::Difference;
+use crate::stack_plan::view::stack_view::{OutputView, ResourceView, StackView};
+use crate::stack_plan::view::values::{shortened, written};
+
+/// The number of properties of a new resource that are shown at once. The others unfold.
+const SHOWN: usize = 3;
+/// The length above which two values are shown without what they have in common.
+const LONG: usize = 160;
+
+/// Returns the page for the plans of a run, in their order.
+pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let plans = &readable(plans, remarks.verbose);
+    let (changing, same): (Vec<&StackView>, Vec<&StackView>) =
+        plans.iter().partition(|plan| plan.changes || !warnings(plan).is_empty());
+    let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans, remarks.verbose)).collect();
+    if !same.is_empty() {
+        let titles: Vec<String> = same.into_iter().map(|plan| title(plan, plans)).collect();
+        let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
+    }
+    let notes = remarks.notices.iter().chain(remarks.of_run(plans));
+    stacks.extend(notes.map(|note| ["<p>", &escaped(note), "</p>\n"].concat()));
+    let parts = [
+        ("{headline}", escaped(headline(plans).trim_end_matches('.'))),
+        ("{summary}", rows(plans, remarks)),
+        ("{rights}", rights(plans)),
+        ("{stacks}", stacks),
+    ];
+    fill(include_str!("page.html"), &parts)
+}
+
+fn rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let row = |label: &str, lines: &[String], is_warning: bool| {
+        let class = if is_warning { "warning" } else { "fact" };
+        // Permissions are long, and hard to read in bold print.
+        let class = if label == "permissions" { "warning long" } else { class };
+        let lines: String = lines.iter().map(|line| ["<div>", &escaped(line), "</div>"].concat()).collect();
+        if lines.is_empty() {
+            lines
+        } else {
+            format!("<div class=\"{class}\"><dt>{label}</dt><dd>{lines}</dd></div>\n")
+        }
+    };
+    let reasons: Vec<String> = remarks.reasons(plans).map(str::to_owned).collect();
+    let id = match remarks.plan_id {
+        Some(id) if remarks.refusals == 0 => vec![id.to_owned()],
+        _ => Vec::new(),
+    };
+    let rows = summary(plans);
+    let of_kind = |is_warning: bool| {
+        rows.iter()
+            .filter(|row| row.is_warning == is_warning)
+            .map(|entry| row(entry.label, &entry.lines, is_warning))
+            .collect::<String>()
+    };
+    [row("refused", &reasons, true), of_kind(false), row("plan", &id, false), of_kind(true)].concat()
+}
+
+fn rights(plans: &[StackView]) -> String {
+    let mut out = String::new();
+    for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
+        let _ = writeln!(out, "<h3>{}</h3>\n<ul>", escaped(&title(plan, plans)));
+        for right in &plan.rights {
+            let _ = writeln!(out, "<li>{}</li>", escaped(&right::in_words(right)));
+        }
+        out.push_str("</ul>\n");
+    }
+    if out.is_empty() {
+        out
+    } else {
+        format!("<details class=\"rights\"><summary>All wider permissions</summary>\n{out}</details>\n")
+    }
+}
+
+fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
+    let totals = totals(std::slice::from_ref(plan));
+    let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
+    for warning in warnings(plan) {
+        let _ = writeln!(out, "<p class=\"bad\">{}</p>", escaped(&warning));
+    }
+    out.push_str("<table>\n");
+    let mut row = |kind: &str, name: &str, details: &str| {
+        let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
+    };
+    let Grouped { groups, single } = Grouped::of(&plan.resources, verbose);
+    for group in groups {
+        let Some(first) = group.first() else { continue };
+        let changes: String = first
+            .properties
+            .iter()
+            .map(|difference| property(without_position(difference), difference, verbose))
+            .collect();
+        let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
+        let details = format!("{changes}<small>in {}</small>", escaped(&names.join(", ")));
+        row("update", &format!("{} resources", group.len()), &details);
+    }
+    for resource in single {
+        let name = format!("{}<small>{}</small>", escaped(resource.name()), escaped(&resource.type_name));
+        row(&escaped(resource.operation_name()), &name, &details(resource, verbose));
+    }
+    for setting in &plan.settings {
+        row("setting", &escaped(&setting.path), &change(setting.before.as_ref(), setting.after.as_ref()));
+    }
+    let mut published = |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words)
+    {
+        (Some(holds), Some(words)) => row(kind, &escaped(holds), &escaped(&words)),
+        _ => row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref())),
+    };
+    for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
+        published("output", output, automatic_output_in_words(output));
+    }
+    for export in &plan.exports {
+        published("export", &export.output, automatic_export_in_words(export));
+    }
+    out.push_str("</table>\n");
+    for moved in moves_in_words(plan) {
+        let _ = writeln!(out, "<p>{}</p>", escaped(&moved));
+    }
+    out
+}
+
+fn details(resource: &ResourceView, verbose: bool) -> String {
+    let mut out = String::new();
+    if let Some(uncertainty) = uncertainty_in_words(resource) {
+        let _ = write!(out, "<div>{}</div>", escaped(&uncertainty));
+    }
+    if let Some(risk) = risk_in_words(resource) {
+        let _ = write!(out, "<strong class=\"bad\">{risk}</strong>");
+    }
+    let remarks = comeback(resource).into_iter().chain(operation_in_words(resource));
+    for line in remarks.chain(right::statements_in_words(&resource.statements)) {
+        let _ = write!(out, "<div>{}</div>", escaped(&line));
+    }
+    let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
+    let most = if resource.is(Operation::Create) { SHOWN } else { usize::MAX };
+    out + &properties(&changed, most, verbose)
+}
+
+fn property(name: &str, difference: &Difference, verbose: bool) -> String {
+    if !verbose && is_new_code(difference) {
+        return "<div>new code</div>".to_owned();
+    }
+    let change = change(difference.before.as_ref(), difference.after.as_ref());
+    let sign = if difference.before.is_none() { "+ " } else { "" };
+    format!("<div>{sign}{}: {change}</div>", escaped(name))
+}
+
+fn properties(all: &[&Difference], most: usize, verbose: bool) -> String {
+    let line = |difference: &&Difference| property(&difference.path, difference, verbose);
+    let (first, more) = all.split_at(all.len().min(most));
+    let mut out: String = first.iter().map(line).collect();
+    if !more.is_empty() {
+        let more: String = more.iter().map(line).collect::<String>();
+        let _ = write!(out, "<details><summary>and {} more</summary>{more}</details>", all.len() - most);
+    }
+    out
+}
+
+/// Writes a value before and after the deploy.
+fn change(before: Option<&Value>, after: Option<&Value>) -> String {
+    let code = |text: &str| format!("<code>{}</code>", escaped(text));
+    match (before.map(written), after.map(written)) {
+        (Some(before), Some(after)) if before.len().max(after.len()) > LONG => {
+            shortened(&before, &after).map(|text| code(&text)).join(" → ")
+        }
+        (Some(before), Some(after)) => format!("{} → {}", code(&before), code(&after)),
+        (Some(before), None) => format!("<s>{}</s>", code(&before)),
+        (None, after) => after.as_deref().map(code).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::stack_plan::view::from_json;
+
+    #[test]
+    fn a_page_has_the_summary_first_and_no_markup_of_the_app() {
+        let properties: Vec<Value> =
+            (0..8).map(|n| json!({ "path": format!("P{n}"), "before": n, "after": n + 1 })).collect();
+        let plan = json!({
+            "stack": "Web", "region": "eu-west-1", "account": "123456789012", "changes": true, "unchanged": 3, "warnings": ["<b>"],
+            "rights": [{ "id": "Role", "change": "attach", "what": "arn:p" }],
+            "resources": [{ "id": "<script>", "type": "T", "operation": "replace", "losesData": true, "because": ["P0"], "properties": properties }],
+            "outputs": [{ "name": "Url", "before": "x" }], "exports": [],
+        });
+        let same =
+            json!({ "stack": "Same", "region": "eu-west-1", "account": "123456789012", "changes": false });
+        let shown = page(
+            &[from_json(&plan), from_json(&same)],
+            Remarks { plan_id: Some("4f1c"), ..Remarks::default() },
+        );
+        let (summary, _) = shown.split_once("</dl>").unwrap();
+        for part in
+            ["123456789012", "4f1c", "1 to replace, 3 unchanged", "its data is lost", "gets the policy arn:p"]
+        {
+            assert!(summary.contains(part), "{part}: {summary}");
+        }
+        assert!(!shown.contains("<script>") && shown.contains("&lt;script&gt;"));
+        for part in ["P7", "because of P0", "<s><code>&quot;x&quot;</code></s>", "Nothing to change"] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+    }
+}

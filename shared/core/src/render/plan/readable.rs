@@ -1,0 +1,199 @@
+//! Rewrites the views of plans for people. Programs get the views as they are, with exact paths and values.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::groups::without_position;
+use crate::stack_plan::Operation;
+use crate::stack_plan::view::differences::{Difference, differences};
+use crate::stack_plan::view::identifiers::Identifiers;
+use crate::stack_plan::view::stack_view::StackView;
+
+/// Returns the views from which text, Markdown and the page are written. With `verbose`, they keep their ids and positions.
+pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
+    let mut plans = plans.to_vec();
+    for plan in &mut plans {
+        show_dates(plan);
+        if verbose {
+            continue;
+        }
+        show_constructs(plan);
+        show_causes(plan);
+        for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
+            let leaves = resource.properties.iter().flat_map(within_documents);
+            resource.properties = leaves.flat_map(|difference| by_items(&difference)).collect();
+        }
+    }
+    plans
+}
+
+fn show_dates(plan: &mut StackView) {
+    let Some(expiry) = &plan.expiry else { return };
+    if let Some(setting) = plan.settings.iter_mut().find(|setting| setting.path == expiry.path) {
+        setting.clone_from(expiry);
+    }
+}
+
+fn show_constructs(plan: &mut StackView) {
+    let identifiers = Identifiers::listed_in(plan);
+    let mut in_sentences: Vec<&mut Value> = Vec::new();
+    for statement in plan.resources.iter_mut().flat_map(|resource| &mut resource.statements) {
+        in_sentences.extend(&mut statement.before);
+        in_sentences.extend(&mut statement.after);
+    }
+    for right in &mut plan.rights {
+        in_sentences.push(&mut right.what);
+        in_sentences.extend(&mut right.gained);
+    }
+    for value in in_sentences {
+        identifiers.replace_in_sentence(value);
+    }
+    for value in plan.values_mut() {
+        identifiers.replace(value);
+    }
+}
+
+/// Names the resources because of which others are replaced, such as the function of a version, by their constructs.
+fn show_causes(plan: &mut StackView) {
+    let paths: BTreeMap<_, _> = plan
+        .resources
+        .iter()
+        .filter_map(|resource| Some((resource.id.clone(), resource.path.clone()?)))
+        .collect();
+    for resource in &mut plan.resources {
+        for cause in resource.because.iter_mut().flatten() {
+            let is_property =
+                resource.properties.iter().any(|property| property.path.starts_with(cause.as_str()));
+            if let Some(path) = paths.get(cause)
+                && !is_property
+            {
+                cause.clone_from(path);
+            }
+        }
+    }
+}
+
+/// Compares two texts that are objects in JSON, such as definitions of a state machine, leaf by leaf.
+fn within_documents(difference: &Difference) -> Vec<Difference> {
+    let document = |side: &Option<Value>| {
+        let parsed: Value = side.as_ref()?.as_str()?.parse().ok()?;
+        parsed.is_object().then(|| json!({ &difference.path: parsed }))
+    };
+    let documents = document(&difference.before).zip(document(&difference.after));
+    let found = documents.map(|(before, after)| differences(&before, &after));
+    // Texts that differ only in their layout are still a change.
+    found.filter(|found| !found.is_empty()).unwrap_or_else(|| vec![difference.clone()])
+}
+
+/// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its
+/// resource had tags before.
+fn by_items(difference: &Difference) -> Vec<Difference> {
+    let ((Some(value), None) | (None, Some(value))) = (&difference.before, &difference.after) else {
+        return vec![difference.clone()];
+    };
+    let with = |path: String, value: &Value| Difference {
+        path,
+        before: difference.before.is_some().then(|| value.clone()),
+        after: difference.after.is_some().then(|| value.clone()),
+    };
+    let list = without_position(difference);
+    let is_item = list != difference.path;
+    let items = match value {
+        item if is_item => std::slice::from_ref(item),
+        Value::Array(items) if !items.is_empty() => items.as_slice(),
+        _ => return vec![difference.clone()],
+    };
+    match items.iter().map(key_and_value).collect::<Option<Vec<_>>>() {
+        Some(pairs) => pairs.into_iter().map(|(key, value)| with(format!("{list}[{key}]"), value)).collect(),
+        // The position of any other item may matter, as in a command or among cache behaviors.
+        None => vec![difference.clone()],
+    }
+}
+
+/// Takes an item apart that has nothing but a key and a value.
+fn key_and_value(item: &Value) -> Option<(&str, &Value)> {
+    let fields = item.as_object().filter(|fields| fields.len() == 2)?;
+    let key = fields.get("Key").or_else(|| fields.get("Name"))?;
+    Some((key.as_str()?, fields.get("Value")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::render::plan::{Remarks, markdown, page, report};
+    use crate::stack_plan::view::from_json;
+
+    fn in_all_forms(plan: &Value, verbose: bool) -> [String; 3] {
+        let plans = [from_json(plan)];
+        let remarks = Remarks { verbose, ..Remarks::default() };
+        [report(&plans, remarks), markdown(&plans, remarks), page(&plans, remarks)]
+    }
+
+    #[test]
+    fn every_form_has_constructs_in_the_place_of_ids() {
+        let statement = json!({ "Effect": "Allow", "Action": "a:B", "Resource": "arn:jobs" });
+        let plan = json!({
+            "changes": true,
+            "identifiers": [{ "value": "arn:jobs", "construct": "Data/Jobs.Arn" }],
+            "resources": [{
+                "id": "Rule", "operation": "update",
+                "properties": [{ "path": "Target", "before": "arn:jobs" }],
+                "statements": [{ "property": "Policy", "after": statement }],
+            }],
+            "rights": [{ "id": "Rule", "change": "allow", "what": statement }],
+            "outputs": [{ "name": "Jobs", "after": "arn:jobs" }],
+        });
+        for shown in in_all_forms(&plan, false) {
+            assert!(
+                shown.contains("${Data/Jobs.Arn}") && shown.contains("Allow a:B on Data/Jobs.Arn"),
+                "{shown}"
+            );
+            assert!(!shown.contains("arn:jobs"), "{shown}");
+        }
+        assert!(in_all_forms(&plan, true).iter().all(|shown| shown.contains("arn:jobs")));
+    }
+
+    #[test]
+    fn every_form_has_the_date_of_an_expiry() {
+        let date = "2027-01-02 03:04:05 UTC";
+        let plan = json!({
+            "changes": true,
+            "settings": [{ "path": "Expires", "after": "yes" }],
+            "expiry": { "path": "Expires", "after": date },
+        });
+        for shown in in_all_forms(&plan, false) {
+            assert!(shown.contains(date) && !shown.contains("yes"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_tag_is_named_by_its_key() {
+        let tag = json!({ "Key": "team", "Value": "a" });
+        for difference in
+            [json!({ "path": "Tags.3", "before": tag }), json!({ "path": "Tags", "before": [tag] })]
+        {
+            assert_eq!(
+                json!(by_items(&from_json(&difference))),
+                json!([{ "path": "Tags[team]", "before": "a" }])
+            );
+        }
+    }
+
+    #[test]
+    fn json_in_a_text_is_compared_by_its_leaves_and_causes_are_constructs() {
+        let definition = json!({ "path": "Definition", "before": r#"{"A":{"Next":"B"}}"#, "after": r#"{"A":{"Next":"C"}}"# });
+        let plan = crate::stack_plan::view::from_json(&json!({ "resources": [
+            { "id": "Flow12", "path": "Api/Flow", "operation": "update", "properties": [definition] },
+            { "id": "Version", "operation": "replace", "because": ["Flow12"] },
+        ] }));
+        let resources = readable(&[plan], false).remove(0).resources;
+        assert_eq!(
+            json!(resources[0].properties),
+            json!([{ "path": "Definition.A.Next", "before": "B", "after": "C" }])
+        );
+        assert_eq!(json!(resources[1].because), json!(["Api/Flow"]));
+    }
+}

@@ -1,0 +1,336 @@
+//! Says in words how a resource widens permissions.
+
+use serde_json::Value;
+
+use crate::stack_plan::rights::{Right, RightChange, StatementChange};
+
+const EVERYBODY: &str = "everybody";
+
+/// Describes a permission that a plan widens.
+pub(crate) fn in_words(right: &Right) -> String {
+    let content = right.new_part();
+    let name = right.name();
+    let who = || {
+        let given = named(&right.who, &right.who_paths);
+        let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
+        if who.is_empty() { name.to_owned() } else { who.join(", ") }
+    };
+    let what = || format!("{}{}", statement(content), holders(right));
+    match right.change {
+        RightChange::Allow if content.is_string() => {
+            format!("+ {} gets the statement {}", who(), text(content))
+        }
+        RightChange::Allow => format!("+ {} may {}", who(), what()),
+        RightChange::NoLongerDeny => format!("- {} is no longer denied {}", who(), what()),
+        RightChange::Attach => format!("+ {name} gets the policy {}", text(content)),
+        RightChange::Detach => format!("- {name} loses the restrictions of {}", text(content)),
+        RightChange::Unbind => format!("- {name} loses the permissions boundary {}", text(content)),
+        RightChange::UseRole => format!("+ {name} uses the role {}", text(content)),
+        RightChange::LetIn => {
+            format!("+ {} lets in {} from {}", group(right), traffic(content), peer(content))
+        }
+        RightChange::LetOut => {
+            format!("+ {} lets out {} to {}", group(right), traffic(content), peer(content))
+        }
+        RightChange::Grant => {
+            let fields = content.as_object().into_iter().flatten();
+            let fields: Vec<String> =
+                fields.map(|(name, value)| format!("{name} {}", texts(value).join(", "))).collect();
+            format!("+ {name} grants access: {}", fields.join("; "))
+        }
+    }
+}
+
+/// Names the holders of a policy by their construct paths, if any of these is known.
+fn named(names: &[Value], paths: &[Value]) -> Vec<String> {
+    let holders = if paths.is_empty() { names } else { paths };
+    holders.iter().map(text).collect()
+}
+
+/// Names the resources that have a resource policy, unless its statement does so.
+fn holders(right: &Right) -> String {
+    let content = right.new_part();
+    let resources = texts(&content["Resource"]).join(" ");
+    let mut holders = named(&right.on, &right.on_paths);
+    if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
+        holders.push(right.name().to_owned());
+    }
+    let is_named = |holder: &String| resources.contains(holder.as_str());
+    match resources.as_str() {
+        _ if holders.iter().all(is_named) => String::new(),
+        "" if content.get("Condition").is_none() => format!(" on {}", holders.join(", ")),
+        _ => format!(", in the policy of {}", holders.join(", ")),
+    }
+}
+
+/// Says how much a permission opens: 0 for the broadest ones.
+pub(crate) fn rank(right: &Right) -> u8 {
+    let content = right.new_part();
+    let actions = texts(&content["Action"]);
+    let is_public = principals(&content["Principal"]).iter().any(|principal| principal == EVERYBODY)
+        && content.get("Condition").is_none();
+    match right.change {
+        RightChange::Allow
+            if is_public
+                || actions.iter().any(|action| action == "*")
+                || content.get("NotAction").is_some() =>
+        {
+            0
+        }
+        RightChange::Attach
+            if ["Admin", "PowerUser", "FullAccess"].iter().any(|word| text(content).contains(word)) =>
+        {
+            0
+        }
+        RightChange::LetIn if peer(content).ends_with("/0") => 0,
+
+        RightChange::Allow if actions.iter().any(|action| action.ends_with(":*")) => 1,
+        RightChange::NoLongerDeny | RightChange::Detach | RightChange::Unbind | RightChange::Grant => 1,
+        // Almost every function has these.
+        RightChange::Allow if content["Principal"].get("Service").is_some() => 3,
+        RightChange::Attach if text(content).contains("/service-role/") => 3,
+        RightChange::LetOut => 3,
+        _ => 2,
+    }
+}
+
+/// Describes the statements that an update adds and removes. Two that differ only in their actions, or only in their resources, are
+/// one that changes.
+pub(crate) fn statements_in_words(changes: &[StatementChange]) -> Vec<String> {
+    let mut rest: Vec<&StatementChange> = changes.iter().collect();
+    let mut lines = Vec::new();
+    while !rest.is_empty() {
+        let change = rest.remove(0);
+        let edit = rest.iter().enumerate().find_map(|(at, other)| Some((at, edit_in_words(change, other)?)));
+        if let Some((at, words)) = edit {
+            rest.remove(at);
+            lines.push(words);
+        } else {
+            lines.push(statement_in_words(change));
+        }
+    }
+    lines
+}
+
+fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<String> {
+    let before = removed.before.as_ref()?;
+    let after = added.after.as_ref()?;
+    // A resource and its replacement have one construct path, so the two statements would read the same.
+    if removed.property == added.property && before != after && text(before) == text(after) {
+        return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
+    }
+    let changed = crate::schema::changed(before, after);
+    let field = match changed.as_slice() {
+        [field] if removed.property == added.property && ["Action", "Resource"].contains(&field.as_str()) => {
+            field
+        }
+        _ => return None,
+    };
+    let old = texts(&before[field]);
+    let new = texts(&after[field]);
+    // Statements that have nothing in common there are easier to read in full.
+    if !old.iter().any(|item| new.contains(item)) {
+        return None;
+    }
+    let mut parts = Vec::new();
+    for (verb, own, other) in [("adds", &new, &old), ("removes", &old, &new)] {
+        let items: Vec<&str> = own.iter().filter(|item| !other.contains(item)).map(String::as_str).collect();
+        if !items.is_empty() {
+            parts.push(format!("{verb} {}", items.join(", ")));
+        }
+    }
+    if parts.is_empty() {
+        return None;
+    }
+    let mut common = after.clone();
+    common[field] = "…".into();
+    Some(format!("~ {}: {}", whole_statement(&common), parts.join("; ")))
+}
+
+/// Describes a statement that an update adds or removes.
+fn statement_in_words(change: &StatementChange) -> String {
+    let (sign, content) = match &change.after {
+        Some(after) => ('+', after),
+        None => ('-', change.before.as_ref().unwrap_or(&Value::Null)),
+    };
+    format!("{sign} {}", whole_statement(content))
+}
+
+fn whole_statement(content: &Value) -> String {
+    let mut words = vec![text(&content["Effect"])];
+    for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
+        words.extend(content.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
+    }
+    words.push(statement(content));
+    words.extend(content["Sid"].as_str().map(|sid| format!("({sid})")));
+    words.join(" ")
+}
+
+/// Describes the actions, resources and conditions of a statement.
+fn statement(content: &Value) -> String {
+    let except = texts(&content["NotAction"]).join(", ");
+    let actions = texts(&content["Action"]).join(", ");
+    let mut words = vec![if except.is_empty() { actions } else { format!("do everything but {except}") }];
+    for (field, joint) in [("Resource", "on"), ("NotResource", "on everything but"), ("SourceArn", "for")] {
+        let named = texts(&content[field]).join(", ");
+        if !named.is_empty() {
+            words.push(format!("{joint} {named}"));
+        }
+    }
+    if !content["Condition"].is_null() {
+        words.push(format!("if {}", text(&content["Condition"])));
+    }
+    words.join(" ")
+}
+
+/// Returns the names of principals, such as `lambda.amazonaws.com`.
+fn principals(principal: &Value) -> Vec<String> {
+    let named = match principal {
+        Value::Object(kinds) => kinds.values().flat_map(texts).collect(),
+        other => texts(other),
+    };
+    named.into_iter().map(|name| if name == "*" { EVERYBODY.to_owned() } else { name }).collect()
+}
+
+fn traffic(rule: &Value) -> String {
+    let protocol = match text(&rule["IpProtocol"]).as_str() {
+        "-1" => return "all traffic".to_owned(),
+        protocol => protocol.to_owned(),
+    };
+    let from = text(&rule["FromPort"]);
+    let to = text(&rule["ToPort"]);
+    if from == to { format!("{protocol} {from}") } else { format!("{protocol} {from}-{to}") }
+}
+
+fn peer(rule: &Value) -> String {
+    const PEERS: [&str; 7] = [
+        "CidrIp",
+        "CidrIpv6",
+        "SourceSecurityGroupId",
+        "DestinationSecurityGroupId",
+        "SourceSecurityGroupName",
+        "SourcePrefixListId",
+        "DestinationPrefixListId",
+    ];
+    PEERS
+        .iter()
+        .map(|field| text(&rule[*field]))
+        .find(|peer| !peer.is_empty())
+        .map(as_group)
+        .unwrap_or_default()
+}
+
+/// Names the group that a rule opens. CDK puts a rule below the construct that asks for the connection, which may be the other side.
+fn group(right: &Right) -> String {
+    right.new_part().get("GroupId").map_or_else(|| right.name().to_owned(), |id| as_group(text(id)))
+}
+
+/// Calls a group that does not exist yet by its construct, and not by the attribute with its id.
+fn as_group(name: String) -> String {
+    name.strip_suffix(".GroupId").map(str::to_owned).unwrap_or(name)
+}
+
+/// Returns a text, or the texts of a list.
+fn texts(value: &Value) -> Vec<String> {
+    match value {
+        Value::Null => Vec::new(),
+        Value::Array(items) => items.iter().map(text).collect(),
+        one => vec![text(one)],
+    }
+}
+
+/// Returns a text without quotes, and anything else as JSON. A value that will be known after `Queue.Arn` is called so.
+fn text(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => without_marks(text),
+        other => without_marks(&other.to_string()),
+    }
+}
+
+fn without_marks(text: &str) -> String {
+    let mut parts = text.split("(known after `");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| text + &part.replacen("`)", "", 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::stack_plan::view::from_json;
+
+    #[test]
+    fn a_changed_statement_shows_what_is_added_and_removed() {
+        let policy = |actions: Value| json!({ "PolicyDocument": { "Statement": [{ "Effect": "Allow", "Action": actions, "Resource": "arn:q" }] } });
+        let changes = crate::stack_plan::rights::changed_statements(
+            &policy(json!(["a:A", "a:B"])),
+            &policy(json!(["a:A", "a:C"])),
+        );
+        assert_eq!(statements_in_words(&changes), ["~ Allow … on arn:q: adds a:C; removes a:B"]);
+    }
+
+    #[test]
+    fn a_right_is_a_sentence() {
+        let trust = json!({ "Principal": { "Service": "lambda.amazonaws.com" }, "Action": "sts:AssumeRole" });
+        let bucket = json!({
+            "Principal": "*", "Action": ["s3:GetObject"], "Resource": "arn:b/*", "Condition": { "Bool": { "x": "y" } },
+        });
+        let table = [
+            (
+                json!({ "change": "allow", "id": "Role", "what": trust }),
+                "+ lambda.amazonaws.com may sts:AssumeRole on Role",
+            ),
+            (
+                json!({ "change": "allow", "on": ["url"], "onPaths": ["Api/Jobs"], "what": { "Principal": "*", "Action": "sqs:*", "Resource": "*" } }),
+                "+ everybody may sqs:* on *, in the policy of Api/Jobs",
+            ),
+            (
+                json!({ "change": "grant", "path": "Sso/Ada", "what": { "PrincipalId": "ada", "TargetId": "1" } }),
+                "+ Sso/Ada grants access: PrincipalId ada; TargetId 1",
+            ),
+            (
+                json!({ "change": "allow", "what": bucket }),
+                r#"+ everybody may s3:GetObject on arn:b/* if {"Bool":{"x":"y"}}"#,
+            ),
+            (
+                json!({ "change": "noLongerDeny", "who": ["R"], "what": { "NotAction": "iam:*", "NotResource": ["a", "b"] } }),
+                "- R is no longer denied do everything but iam:* on everything but a, b",
+            ),
+            (json!({ "change": "attach", "id": "Role", "what": "arn:p" }), "+ Role gets the policy arn:p"),
+            (
+                json!({ "change": "allow", "who": ["(known after `Role`)"], "what": { "Action": "a:B", "Resource": "(known after `Q.Arn`)/*" } }),
+                "+ Role may a:B on Q.Arn/*",
+            ),
+            (
+                json!({ "change": "letIn", "id": "Web", "what": { "IpProtocol": "tcp", "FromPort": 80, "ToPort": 443, "CidrIp": "0.0.0.0/0" } }),
+                "+ Web lets in tcp 80-443 from 0.0.0.0/0",
+            ),
+            (
+                json!({ "change": "letIn", "path": "App/Rule", "what": {
+                    "GroupId": "(known after `Db/Group.GroupId`)", "SourceSecurityGroupId": "App/Group",
+                    "IpProtocol": "tcp", "FromPort": 5432, "ToPort": 5432,
+                } }),
+                "+ Db/Group lets in tcp 5432 from App/Group",
+            ),
+            (
+                json!({ "change": "letOut", "id": "Web", "what": { "IpProtocol": "-1", "CidrIpv6": "::/0" } }),
+                "+ Web lets out all traffic to ::/0",
+            ),
+        ];
+        for (right, expected) in table {
+            assert_eq!(in_words(&from_json(&right)), expected);
+        }
+    }
+
+    #[test]
+    fn a_statement_about_a_replaced_resource_is_shown_once() {
+        let statement = |resource: &str| json!({ "Effect": "Allow", "Action": "a:A", "Resource": resource });
+        let changes: Vec<StatementChange> = from_json(&json!([
+            { "property": "Policy", "before": statement("Web/Jobs.Arn") },
+            { "property": "Policy", "after": statement("(known after `Web/Jobs.Arn`)") },
+        ]));
+        assert_eq!(statements_in_words(&changes), ["~ Allow a:A on Web/Jobs.Arn: gets the new id or ARN"]);
+    }
+}

@@ -1,0 +1,170 @@
+//! Sums up the plans of a run: what somebody has to know who approves them. Text, Markdown and the page show the same rows.
+
+use indexmap::IndexSet;
+use serde_json::Value;
+
+use super::right;
+use super::words::{comeback, risk};
+use crate::stack_plan::Operation;
+use crate::stack_plan::rights::Right;
+use crate::stack_plan::view::outsiders::{dependents_in_words, readers_in_words};
+use crate::stack_plan::view::stack_view::{ResourceView, StackView};
+use crate::stack_plan::view::values::text_of;
+
+/// How many permissions the summary has, the broadest first.
+pub(super) const PERMISSIONS: usize = 5;
+/// How many moves it has.
+const MOVES: usize = 10;
+
+/// The words with which each operation is counted.
+const COUNTED: [(Operation, &str); 8] = [
+    (Operation::Create, "to create"),
+    (Operation::Adopt, "to adopt"),
+    (Operation::Update, "to update"),
+    (Operation::Replace, "to replace"),
+    (Operation::Delete, "to delete"),
+    (Operation::Retain, "to leave in AWS"),
+    (Operation::Note, "to update in the state only"),
+    (Operation::Check, "that may change with others"),
+];
+
+/// A part of the summary. It has at least one line.
+pub(super) struct Row {
+    pub label: &'static str,
+    pub lines: Vec<String>,
+    pub is_warning: bool,
+}
+
+/// Returns the summary. It is empty if nothing changes.
+pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
+    let changing = plans.iter().filter(|plan| plan.changes);
+    let stacks: IndexSet<&str> = changing.map(|plan| plan.stack.as_str()).collect();
+    if stacks.is_empty() {
+        return Vec::new();
+    }
+    let checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
+    let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
+    let joined = |names: IndexSet<&str>| {
+        Vec::from_iter(Some(Vec::from_iter(names).join(", ")).filter(|text| !text.is_empty()))
+    };
+    let mut rights: Vec<&Right> = plans.iter().flat_map(|plan| &plan.rights).collect();
+    rights.sort_by_key(|other| right::rank(other));
+    let rows = [
+        ("account", false, joined(accounts)),
+        ("stacks", false, joined(stacks)),
+        ("may change", false, joined(checked.map(|plan| plan.stack.as_str()).collect())),
+        ("data loss", true, plans.iter().flat_map(losses).collect()),
+        (
+            "empty",
+            true,
+            plans.iter().flat_map(|plan| comebacks(plan, |comeback| comeback.returns.is_none())).collect(),
+        ),
+        (
+            "returns",
+            false,
+            plans.iter().flat_map(|plan| comebacks(plan, |comeback| comeback.returns.is_some())).collect(),
+        ),
+        ("owner", true, plans.iter().filter_map(change_of_owner).collect()),
+        ("readers", true, plans.iter().flat_map(readers_in_words).collect()),
+        ("dependents", true, plans.iter().flat_map(dependents_in_words).collect()),
+        ("protection", true, plans.iter().flat_map(lost_protections).collect()),
+        ("permissions", true, first(rights.into_iter().map(right::in_words), PERMISSIONS)),
+        ("moves", false, first(moves(plans).into_iter(), MOVES)),
+        ("total", false, vec![totals(plans)]),
+    ];
+    let rows = rows.into_iter().filter(|(_, _, lines)| !lines.is_empty());
+    rows.map(|(label, is_warning, lines)| Row { label, lines, is_warning }).collect()
+}
+
+/// Counts what the plans do, in words.
+pub(super) fn totals(plans: &[StackView]) -> String {
+    let resources = || plans.iter().flat_map(|plan| &plan.resources);
+    let with = |operation: Operation| resources().filter(|resource| resource.is(operation)).count();
+    let counts = COUNTED.iter().map(|(operation, words)| (with(*operation), *words));
+    let counts = counts.chain([(moves(plans).len(), "to move")]).filter(|(count, _)| *count > 0);
+    let mut phrases: Vec<String> = counts.map(|(count, words)| format!("{count} {words}")).collect();
+    match plans.iter().flat_map(|plan| &plan.settings).count() {
+        0 => {}
+        1 => phrases.push("1 setting to change".to_owned()),
+        count => phrases.push(format!("{count} settings to change")),
+    }
+    if phrases.is_empty() {
+        let has_outputs = |plan: &StackView| !plan.outputs.is_empty() || !plan.exports.is_empty();
+        let words = if !plans.iter().any(|plan| plan.changes) {
+            "nothing to change"
+        } else if plans.iter().any(has_outputs) {
+            "only outputs or exports change"
+        } else {
+            "only the state record changes"
+        };
+        return words.to_owned();
+    }
+    let unchanged: usize = plans.iter().map(|plan| plan.unchanged).sum();
+    phrases.extend((unchanged > 0).then(|| format!("{unchanged} unchanged")));
+    phrases.join(", ")
+}
+
+/// Returns each move once, although it is in the plans of two stacks.
+fn moves(plans: &[StackView]) -> IndexSet<String> {
+    let all = plans.iter().flat_map(|plan| &plan.moves);
+    all.map(|moved| format!("{} → {}", moved.from.name(), moved.to.name())).collect()
+}
+
+fn losses(plan: &StackView) -> impl Iterator<Item = String> {
+    let lost = plan.resources.iter().filter(|resource| resource.loses_data);
+    lost.map(|resource| {
+        // An earlier resource of the same construct may wait for its delete.
+        let has_twin = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
+        let which = match &resource.identifier {
+            Some(identifier) if has_twin => format!(" `{identifier}`"),
+            _ => String::new(),
+        };
+        format!(
+            "{} ({}{which}): {}",
+            full_name(plan, resource),
+            resource.type_name,
+            risk(resource).unwrap_or_default()
+        )
+    })
+}
+
+/// Says of some resources whether they are earlier ones or empty.
+fn comebacks(plan: &StackView, counts: fn(&ResourceView) -> bool) -> Vec<String> {
+    let line = |resource: &ResourceView| {
+        Some(format!("{} ({}): {}", full_name(plan, resource), resource.type_name, comeback(resource)?))
+    };
+    plan.resources.iter().filter(|resource| counts(resource)).filter_map(line).collect()
+}
+
+fn change_of_owner(plan: &StackView) -> Option<String> {
+    let (old, new) = plan.change_of_owner()?;
+    let new = new.map_or_else(|| "an app without a name".to_owned(), |name| format!("the app `{name}`"));
+    let expiry = if plan.ends_expiry() { ", and no longer expires" } else { "" };
+    Some(format!("{} goes from the app `{old}` to {new}{expiry}", plan.stack))
+}
+
+/// Returns the construct path of a resource, or else its stack and its logical id.
+fn full_name(plan: &StackView, resource: &ResourceView) -> String {
+    resource.path.clone().unwrap_or_else(|| format!("{}.{}", plan.stack, resource.id))
+}
+
+/// Says which safeguards against a later deletion a plan removes.
+fn lost_protections(plan: &StackView) -> impl Iterator<Item = String> {
+    let stack = plan.ends_protection().then(|| format!("{} loses its termination protection", plan.stack));
+    let retains = |policy: Option<&Value>| text_of(policy).starts_with("Retain");
+    let is_exposed = move |resource: &&ResourceView| {
+        resource
+            .policies
+            .iter()
+            .any(|policy| retains(policy.before.as_ref()) && !retains(policy.after.as_ref()))
+    };
+    let resources = plan.resources.iter().filter(is_exposed).map(|resource| {
+        format!("{} is no longer retained if it is removed or replaced", full_name(plan, resource))
+    });
+    stack.into_iter().chain(resources)
+}
+
+fn first(lines: impl ExactSizeIterator<Item = String>, most: usize) -> Vec<String> {
+    let more = lines.len().saturating_sub(most);
+    lines.take(most).chain((more > 0).then(|| format!("and {more} more"))).collect()
+}

@@ -1,0 +1,372 @@
+//! Writes a plan as text that is readable at a glance, without colour. The summary comes last, so that it
+//! stands beside the question whether to deploy.
+
+use serde_json::Value;
+
+use super::groups::{Grouped, without_position};
+use super::lines::{Lines, columns};
+use super::readable::readable;
+use super::right;
+use super::summary::{PERMISSIONS, summary, totals};
+use super::words::{
+    automatic_export_in_words, automatic_output_in_words, comeback, moves_in_words, operation_in_words,
+    other_properties, repeats_export, risk_in_words, title, uncertainty_in_words,
+};
+use crate::address::ResourceAddress;
+use crate::stack_plan::Operation;
+use crate::stack_plan::view::REFUSED;
+use crate::stack_plan::view::assets::{is_new_code, new_assets};
+use crate::stack_plan::view::differences::Difference;
+use crate::stack_plan::view::outsiders::{dependents_in_words, readers_in_words};
+use crate::stack_plan::view::stack_view::{ExportChange, ExportView, OutputView, ResourceView, StackView};
+use crate::stack_plan::view::values::{shortened, written};
+use crate::text::listed;
+use crate::text::{WIDTH, several};
+
+/// How many properties of a new resource are shown, unless all are asked for.
+const SHOWN: usize = 8;
+
+/// Returns the character at the beginning of a resource's line.
+fn sign(operation: Option<Operation>) -> char {
+    match operation {
+        Some(Operation::Create) => '+',
+        Some(Operation::Adopt) => '*',
+        Some(Operation::Update) => '~',
+        Some(Operation::Replace) => '±',
+        Some(Operation::Delete) => '-',
+        Some(Operation::Retain) => '=',
+        Some(Operation::Note) => '·',
+        Some(Operation::Check) | None => '?',
+    }
+}
+
+/// The line of a property, a setting, an output or an export.
+#[derive(Clone, Copy)]
+struct ValueLine<'v> {
+    sign: char,
+    name: &'v str,
+    before: Option<&'v Value>,
+    after: Option<&'v Value>,
+}
+
+impl<'v> ValueLine<'v> {
+    fn new(name: &'v str, before: Option<&'v Value>, after: Option<&'v Value>) -> Self {
+        let sign = match (before, after) {
+            (None, _) => '+',
+            (_, None) => '-',
+            _ => '~',
+        };
+        Self { sign, name, before, after }
+    }
+
+    fn of_difference(difference: &'v Difference) -> Self {
+        Self::new(&difference.path, difference.before.as_ref(), difference.after.as_ref())
+    }
+
+    fn of_output(output: &'v OutputView) -> Self {
+        Self::new(&output.name, output.before.as_ref(), output.after.as_ref())
+    }
+}
+
+/// What is said about a run as a whole.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Remarks<'a> {
+    pub notices: &'a [String],
+    /// Those that the plan of a stack has are not repeated.
+    pub warnings: &'a [String],
+    /// The number of reasons for which a deploy would be refused. The warnings name them.
+    pub refusals: usize,
+    pub plan_id: Option<&'a str>,
+    /// Whether to show all properties of new resources, and the names that CDK gives to its exports.
+    pub verbose: bool,
+}
+
+impl Remarks<'_> {
+    /// Returns the warnings that are not in the plan of a stack.
+    pub(super) fn of_run<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p String> {
+        let of_stacks = || plans.iter().flat_map(|plan| &plan.warnings);
+        self.warnings.iter().filter(move |warning| of_stacks().all(|shown| shown != *warning))
+    }
+
+    /// Returns the warnings that say why a deploy would be refused.
+    pub(super) fn reasons<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p str> {
+        let of_stacks = plans.iter().flat_map(|plan| &plan.warnings).map(String::as_str);
+        of_stacks
+            .chain(self.of_run(plans).map(String::as_str))
+            .filter_map(|notice| notice.strip_prefix(REFUSED))
+    }
+}
+
+/// Writes the plans of a run, in their order.
+pub fn text(plans: &[StackView]) -> String {
+    report(plans, Remarks::default())
+}
+
+/// Writes only the permissions that the plans widen.
+pub fn security(plans: &[StackView]) -> String {
+    security_in(plans, Some(WIDTH))
+}
+
+/// Does the same in lines of at most `width` columns, or of any length.
+pub fn security_in(plans: &[StackView], width: Option<usize>) -> String {
+    permissions(&readable(plans, false), width)
+}
+
+/// Writes the wider permissions of plans that are [`readable`] already.
+pub(super) fn permissions(plans: &[StackView], width: Option<usize>) -> String {
+    let mut out = Lines::new(width);
+    for plan in plans.iter().filter(|plan| !plan.rights.is_empty()) {
+        out.add(0, &format!("{} widens permissions:", title(plan, plans)));
+        let mut resource = "";
+        for right in &plan.rights {
+            if right.name() != resource {
+                resource = right.name();
+                out.add(2, resource);
+            }
+            out.add(4, &right::in_words(right));
+        }
+        out.text.push('\n');
+    }
+    if out.text.is_empty() { "No permissions are widened.\n".to_owned() } else { out.text }
+}
+
+/// Writes the plans of a run, and the remarks and the summary below them.
+pub fn report(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    report_in(plans, remarks, Some(WIDTH))
+}
+
+/// Does the same in lines of at most `width` columns. Without one no line is broken, so that a log can be searched.
+pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>) -> String {
+    let plans = &readable(plans, remarks.verbose);
+    let mut out = Lines::new(width);
+    for plan in plans {
+        out.add(0, &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))));
+        add_details(&mut out, plan, remarks.verbose);
+        out.text.push('\n');
+    }
+    if plans.iter().map(|plan| plan.rights.len()).sum::<usize>() > PERMISSIONS {
+        out.text.push_str(&permissions(plans, width));
+    }
+    for notice in remarks.notices {
+        out.add(0, &format!("Note: {notice}"));
+    }
+    for warning in remarks.of_run(plans) {
+        out.add(0, &format!("! {warning}"));
+    }
+    let rows = summary(plans);
+    if !rows.is_empty() {
+        out.text.push_str(if out.text.ends_with("\n\n") { "Summary\n" } else { "\nSummary\n" });
+        for row in &rows {
+            let mut label = row.label;
+            for line in &row.lines {
+                let start = format!(
+                    "{} {:13}",
+                    if row.is_warning { "  !" } else { "   " },
+                    std::mem::take(&mut label)
+                );
+                out.add_hanging(&start, start.len() + 2, line);
+            }
+        }
+        out.text.push('\n');
+    }
+    if remarks.refusals > 0 {
+        out.add(0, &format!("A deploy would be refused for {}.", several(remarks.refusals, "reason")));
+    } else if let Some(id) = remarks.plan_id
+        && !rows.is_empty()
+    {
+        out.text.extend(["Deploy it: cdkdctl deploy --plan ", id, "\n"]);
+    }
+    out.add(0, &headline(plans));
+    out.text
+}
+
+/// Says how many stacks change.
+pub(super) fn headline(plans: &[StackView]) -> String {
+    match (plans.iter().filter(|plan| plan.changes).count(), plans.len()) {
+        (0, 0) => "No stack is planned.".to_owned(),
+        (0, 1) => "Nothing to change.".to_owned(),
+        (0, all) => format!("Nothing to change in {all} stacks."),
+        (1, 1) => "1 stack changes.".to_owned(),
+        (changed, all) => format!("{changed} of {all} stacks change."),
+    }
+}
+
+/// Writes all that the plan of a stack changes.
+pub(super) fn details(plan: &StackView, verbose: bool) -> String {
+    let mut out = Lines::new(Some(WIDTH));
+    add_details(&mut out, plan, verbose);
+    out.text
+}
+
+fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
+    let mut nested = "";
+    let Grouped { groups, single } = Grouped::of(&plan.resources, verbose);
+    for group in &groups {
+        add_group(out, group);
+    }
+    for resource in single {
+        if resource.nested != nested {
+            nested = &resource.nested;
+            if nested.is_empty() {
+                out.add(2, "in the stack itself");
+            } else {
+                out.add(2, &format!("in nested stack {}", name_of(plan, nested)));
+            }
+        }
+        one(out, resource, if nested.is_empty() { 2 } else { 4 }, verbose);
+    }
+    for moved in moves_in_words(plan) {
+        out.add(2, &moved);
+    }
+    section(out, "settings", plan.settings.iter(), |out, setting| {
+        value(out, 4, ValueLine::of_difference(setting));
+    });
+    let outputs = plan.outputs.iter().filter(|output| verbose || !repeats_export(output));
+    section(out, "outputs", outputs, |out, output| match automatic_output_in_words(output) {
+        Some(words) if !verbose => out.add(4, &words),
+        _ => value(out, 4, ValueLine::of_output(output)),
+    });
+    section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
+        Some(words) if !verbose => out.add(4, &words),
+        _ => export(out, entry, plan),
+    });
+    let assets = new_assets(plan);
+    if assets > 0 {
+        out.add(2, &format!("{} to publish, unless already published", several(assets, "asset")));
+    }
+    for warning in warnings(plan) {
+        out.add(2, &format!("! {warning}"));
+    }
+}
+
+/// Writes one change that many resources have. Each of them is still named.
+fn add_group(out: &mut Lines, group: &[&ResourceView]) {
+    let Some(first) = group.first() else { return };
+    out.add(2, &format!("~ {} resources have the same change", group.len()));
+    for property in &first.properties {
+        if is_new_code(property) {
+            out.add(6, "~ new code");
+        } else {
+            value(
+                out,
+                6,
+                ValueLine { name: without_position(property), ..ValueLine::of_difference(property) },
+            );
+        }
+    }
+    let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
+    out.add(6, &format!("in {}", names.join(", ")));
+}
+
+/// Returns the warnings about a stack.
+pub(super) fn warnings(plan: &StackView) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if plan.changes
+        && let Some(stage) = &plan.unnamed_stage
+    {
+        warnings.push(format!("it is in the stage {stage}, which was not named"));
+    }
+    if plan.follows {
+        warnings.push("it is redeployed with its last template to update its imports".to_owned());
+    }
+    warnings.extend(readers_in_words(plan));
+    warnings.extend(dependents_in_words(plan));
+    warnings.extend(plan.warnings.iter().cloned());
+    warnings
+}
+
+/// Returns the construct path of the resource with an id, or else that id.
+fn name_of<'p>(plan: &'p StackView, id: &'p str) -> &'p str {
+    plan.resources.iter().find(|resource| resource.id == id).map_or(id, ResourceView::name)
+}
+
+fn export(out: &mut Lines, export: &ExportView, plan: &StackView) {
+    let sign = match export.change {
+        ExportChange::Add => '+',
+        ExportChange::Change => '~',
+        ExportChange::Withdraw => '-',
+    };
+    value(out, 4, ValueLine { sign, ..ValueLine::of_output(&export.output) });
+    if let Some(id) = &export.because {
+        out.add(8, &format!("its value refers to {}, which is deleted or replaced", name_of(plan, id)));
+    }
+    if !export.consumers.is_empty() {
+        out.add(8, &format!("imported by {}", listed(&export.consumers)));
+    }
+}
+
+fn one(out: &mut Lines, resource: &ResourceView, indent: usize, verbose: bool) {
+    let operation = resource.operation.get().copied();
+    let id = &resource.id;
+    let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());
+    let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
+    head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
+    head.extend(
+        operation_in_words(resource)
+            .into_iter()
+            .chain(comeback(resource))
+            .reduce(|what, how| format!("{what}; {how}")),
+    );
+    head.extend(resource.repoints.then(|| "only its assets moved".to_owned()));
+    out.add(indent, &head.join("  "));
+    let indent = indent + 4;
+    if let Some(uncertainty) = uncertainty_in_words(resource) {
+        out.add(indent, &uncertainty);
+    }
+    if let Some(risk) = risk_in_words(resource) {
+        out.add(indent, &format!("! {risk}"));
+    }
+    for statement in right::statements_in_words(&resource.statements) {
+        out.add(indent, &statement);
+    }
+    let properties = other_properties(resource);
+    if !resource.is(Operation::Create) || verbose {
+        for property in resource.policies.iter().chain(properties) {
+            if !verbose && is_new_code(property) {
+                out.add(indent, "~ new code");
+            } else {
+                value(out, indent, ValueLine::of_difference(property));
+            }
+        }
+        return;
+    }
+    for property in properties.iter().take(SHOWN) {
+        let after = written(property.after.as_ref().unwrap_or(&Value::Null));
+        out.add_clipped(indent, &format!("+ {}: {after}", property.path));
+    }
+    if properties.len() > SHOWN {
+        out.add(indent, &format!("and {} more", properties.len() - SHOWN));
+    }
+}
+
+/// Writes `sign name: before → after`, on one line if it fits.
+fn value(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
+    let ValueLine { sign, name, before, after } = line;
+    let values: Vec<String> = match (before.map(written), after.map(written)) {
+        (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
+        (Some(before), Some(after)) if indent + 4 + columns(&before).max(columns(&after)) > WIDTH => {
+            shortened(&before, &after).into()
+        }
+        (before, after) => before.into_iter().chain(after).collect(),
+    };
+    let joined = format!("{sign} {name}: {}", values.join(" → "));
+    if out.fits(indent, &joined) {
+        return out.add(indent, &joined);
+    }
+    out.add(indent, &format!("{sign} {name}:"));
+    for (mark, value) in ["  ", "→ "].iter().zip(values) {
+        out.add_hanging(&format!("{:indent$}  {mark}", ""), indent + 4, &value);
+    }
+}
+
+fn section<T>(out: &mut Lines, title: &str, entries: impl Iterator<Item = T>, show: impl Fn(&mut Lines, T)) {
+    for (number, entry) in entries.enumerate() {
+        if number == 0 {
+            out.add(2, title);
+        }
+        show(out, entry);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,196 @@
+//! The phrases that text, Markdown and the page have in common.
+
+use indexmap::IndexSet;
+
+use crate::resource_types::holds_data;
+use crate::schema::{self, PropertyPath, is_custom};
+use crate::stack_plan::Operation;
+use crate::stack_plan::view::differences::Difference;
+use crate::stack_plan::view::stack_view::{ExportView, OutputView, Place, ResourceView, StackView};
+use crate::stack_plan::view::values::text_of;
+use crate::template::DeletionPolicy;
+use crate::template::account_readers::READ_BY_OTHERS;
+use crate::text::listed;
+
+/// Returns the warning for a resource that may be replaced, or whose data the app loses.
+pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
+    use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
+
+    Some(match (resource.may_replace, resource.policy) {
+        _ if resource.gives_up_store => "it gives up a store of another stack, and the app gets an empty one",
+        (true, Some(Retain | RetainExceptOnCreate)) if resource.loses_data => {
+            "may be replaced by an empty one, the old one would stay in AWS"
+        }
+        (true, Some(Retain | RetainExceptOnCreate)) => "may be replaced, the old one would stay in AWS",
+        (true, Some(Snapshot)) => "may be replaced, data would be left only in a snapshot",
+        (true, _) if !resource.loses_data => "may be replaced",
+        (true, _) => "may be replaced, data would be lost",
+        (false, _) if resource.refuses_replacement && !resource.loses_data => {
+            "the update is tried; if AWS wants a replacement, the deploy fails and keeps the resource"
+        }
+        (false, _) if !resource.loses_data => return None,
+        (false, _) if resource.is_retained() => {
+            "the app gets an empty one; the old one stays in AWS with its data"
+        }
+        (false, Some(Snapshot)) => "its data is left only in a snapshot",
+        (false, _) if is_custom(&resource.type_name) => "it deletes the data of another resource",
+        (false, _) => "its data is lost",
+    })
+}
+
+/// Says whether the app gets an earlier resource back, or an empty one although no data is deleted.
+pub(super) fn comeback(resource: &ResourceView) -> Option<String> {
+    match &resource.returns {
+        Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
+        Some(id) => Some(format!("`{id}` returns")),
+        None if resource.is_created_empty => Some("is created empty".to_owned()),
+        None => (leaves_data_behind(resource) && !resource.loses_data)
+            .then(|| "is created empty; the old one stays in AWS with its data".to_owned()),
+    }
+}
+
+fn leaves_data_behind(resource: &ResourceView) -> bool {
+    resource.is(Operation::Replace)
+        && holds_data(&resource.type_name)
+        && resource.policy.is_some_and(DeletionPolicy::retains)
+}
+
+/// Returns the properties of a resource, without those that its statements show better.
+pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
+    let is_policy = |difference: &Difference| {
+        let mut path = difference.path.split(['.', '[']);
+        let property = path.next().unwrap_or_default();
+        let is_json = text_of(difference.after.as_ref()).contains("\"Statement\"");
+        (is_json || path.any(|name| name == "Statement"))
+            && resource.statements.iter().any(|statement| statement.property == property)
+    };
+    resource.properties.iter().filter(|difference| !is_policy(difference)).collect()
+}
+
+/// Says what an operation means for its resource, unless its name says it all.
+pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
+    Some(match resource.operation.get()? {
+        Operation::Replace if resource.returns.is_none() => match resource.because.as_deref() {
+            None | Some([]) => "replaced".to_owned(),
+            Some(properties) => format!("replaced because of {}", listed(properties)),
+        },
+        Operation::Retain => "removed from the state, kept in AWS".to_owned(),
+        Operation::Note => "changes only in the state, not in AWS".to_owned(),
+        Operation::Check if resource.uncertain_inputs.is_none() => {
+            "may change if its dependencies do".to_owned()
+        }
+        _ => return None,
+    })
+}
+
+/// Says which values of other resources may change a resource during the deploy, or else which of its own may replace it.
+pub(super) fn uncertainty_in_words(resource: &ResourceView) -> Option<String> {
+    let Some(inputs) = &resource.uncertain_inputs else { return replacing_properties_in_words(resource) };
+    let also = if resource.is(Operation::Check) { "" } else { "also " };
+    let any = if inputs.names.len() > 1 { "any of " } else { "" };
+    let outlook = if inputs.expected_to_stay { ", which is not expected" } else { "" };
+    Some(format!("{also}changes if {any}{} does{outlook}", listed(&inputs.names)))
+}
+
+/// Names the changed properties because of which an update may turn into a replacement.
+fn replacing_properties_in_words(resource: &ResourceView) -> Option<String> {
+    if !resource.may_replace && !resource.refuses_replacement {
+        return None;
+    }
+    let schema = schema::lookup(&resource.type_name)?;
+    let changed =
+        resource.properties.iter().filter_map(|difference| difference.path.split(['.', '[']).next());
+    let names: IndexSet<&str> =
+        changed.filter(|name| schema.is_conditional_create_only(&PropertyPath::new([*name]))).collect();
+    let names = Vec::from_iter(names);
+    (!names.is_empty())
+        .then(|| format!("only AWS can tell whether the new {} needs a new resource", listed(&names)))
+}
+
+/// Returns the warning that stands below those words. A resource without a change of its own has its risk only in that case.
+pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
+    let risk = risk(resource)?;
+    let is_conditional =
+        resource.is(Operation::Check) && resource.may_replace && resource.uncertain_inputs.is_some();
+    Some(if is_conditional { format!("then it {risk}") } else { risk.to_owned() })
+}
+
+/// Describes the moves of a plan: those that a deploy makes, and those that it does not.
+pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
+    let places = |all: &[Place]| all.iter().map(Place::name).collect::<Vec<_>>().join(", ");
+    let made = plan
+        .moves
+        .iter()
+        .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name));
+    let offered = plan.offered_moves.iter().map(|offer| {
+        format!("! {} is equal to {}: `--moves auto` keeps the resource", offer.from.name(), offer.to.name())
+    });
+    let ambiguous = plan.ambiguous_moves.iter().map(|equal| {
+        format!(
+            "! which of {} becomes which of {} is ambiguous: specify it with `--moves FILE`",
+            places(&equal.from),
+            places(&equal.to)
+        )
+    });
+    made.chain(offered).chain(ambiguous).collect()
+}
+
+/// Names the stack of a plan with its region, and with its account if the plans of the run are of several.
+pub(super) fn title(plan: &StackView, all: &[StackView]) -> String {
+    let is_mixed = all.iter().any(|other| other.account != plan.account);
+    match &plan.account {
+        Some(account) if is_mixed => format!("{} ({account}, {})", plan.stack, plan.region),
+        _ => format!("{} ({})", plan.stack, plan.region),
+    }
+}
+
+/// Says who uses an export that CDK has made, and what becomes of it. Returns `None` for other exports.
+pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
+    let users = export.importers.iter().chain(&export.consumers);
+    let users: IndexSet<&str> = users.filter_map(|user| user.split(' ').next()).collect();
+    automatic_value_in_words(&export.output, &Vec::from_iter(users), export.because.is_some())
+}
+
+/// Says what becomes of an output that CDK has made. Returns `None` for other outputs.
+pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
+    automatic_value_in_words(output, &[], false)
+}
+
+fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
+    let holds = output.holds.as_ref()?;
+    let used = match users.len() {
+        0 => format!("other stacks can use {holds}"),
+        1 => format!("{} uses {holds}", listed(users)),
+        _ => format!("{} use {holds}", listed(users)),
+    };
+    let new_text = text_of(output.after.as_ref());
+    Some(match (&output.before, &output.after) {
+        (None, _) => format!("+ {used}"),
+        (_, Some(_)) if is_replaced => format!("~ {used}, which is replaced"),
+        (_, Some(_)) if new_text.contains("(known after `") => format!("~ {used}, which changes"),
+        (_, Some(_)) if new_text.contains('(') => format!("~ {used}, which may change"),
+        (_, Some(after)) => format!("~ {used}, which becomes {after}"),
+        (_, None) if users.is_empty() => format!("- {holds} is no longer exported"),
+        (_, None) => format!("- {holds} is no longer exported, and is imported by {} so far", listed(users)),
+    })
+}
+
+/// Whether an output only repeats an export that CDK has made.
+pub(super) fn repeats_export(output: &OutputView) -> bool {
+    output.holds.is_some() && !output.name.contains(READ_BY_OTHERS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_that_may_replace_names_the_property_that_decides() {
+        let resource: ResourceView = crate::stack_plan::view::from_json(&serde_json::json!({
+                "type": "AWS::RDS::DBInstance", "operation": "update", "mayReplace": true,
+                "properties": [{ "path": "DBInstanceClass" }, { "path": "BackupRetentionPeriod" }],
+        }));
+        let expected = "only AWS can tell whether the new BackupRetentionPeriod needs a new resource";
+        assert_eq!(uncertainty_in_words(&resource).unwrap(), expected);
+    }
+}

@@ -1,0 +1,70 @@
+//! What a client reads of `result.json` and of the output of an execution. The installation may be of another version than the
+//! client, so every field is optional, and one that cannot be read does not hide the others.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+use serde_with::VecSkipError;
+
+use crate::address::ResourceAddress;
+use crate::error::Cause;
+use crate::run::steps::finish::{Outcome, StackResult};
+use crate::stack_plan::view::StackView;
+use crate::state::field::or_default;
+
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct ResultView {
+    #[serde_with(skip_apply)]
+    #[serde(default, with = "serde_with::As::<VecSkipError<serde_with::Same>>")]
+    pub stacks: Vec<StackResult>,
+    pub notices: Vec<String>,
+    pub warnings: Vec<String>,
+    /// Only in a dry run: the views of the plans. If one cannot be read, there are none, so that no part passes for the whole.
+    pub shown: Vec<StackView>,
+    #[serde(rename = "answer")]
+    pub output: OutputView,
+    /// Only if the run was asked to publish assets and nothing else.
+    pub counts: AssetCounts,
+    pub destroy: DestroyView,
+}
+
+/// The output of an execution of any state machine. The texts are keys in the runs bucket, except for the id of the plan.
+#[serde_with::apply(_ => #[serde(default, deserialize_with = "or_default")])]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OutputView {
+    pub outcome: Option<Outcome>,
+    pub result: Option<String>,
+    pub plan: Option<String>,
+    pub plan_id: Option<String>,
+    pub refusals: Vec<Cause>,
+    /// The report of a search for drift or secrets as JSON.
+    pub report: Option<String>,
+    /// The same report as text.
+    pub text: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct AssetCounts {
+    pub published: u64,
+    pub skipped: u64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct DestroyView {
+    pub refusals: Vec<Cause>,
+}
+
+/// The part of a stack's `plan.json` that the progress needs.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PlanView {
+    pub deleted_paths: BTreeMap<ResourceAddress, String>,
+}
+
+/// Reads a view of a document. One that has another form gives an empty view.
+pub fn view<T: for<'de> Deserialize<'de> + Default>(document: &Value) -> T {
+    crate::state::field::convert(document).unwrap_or_default()
+}

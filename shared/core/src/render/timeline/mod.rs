@@ -1,0 +1,243 @@
+//! The page `timeline.html` shows people where the time of a run went: a bar for each step, and the critical
+//! path.
+//!
+//! It has names, types, times and operations, and nothing else of a resource.
+
+mod page;
+
+use std::collections::BTreeSet;
+
+use crate::run::documents::config::StackOfLevel;
+use crate::run::queue::order::id;
+use crate::run::steps::apply::DoneStep;
+use crate::run::steps::finish::{RunResult, StackResult};
+use crate::schedule::reachable;
+
+/// Returns the page for a run, or `None` if the run did nothing to any resource. `levels` has the stacks of
+/// the run, as its configuration orders them, or nothing if that is not known.
+pub fn page(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Option<String> {
+    let timeline = Timeline::of(result, levels);
+    (!timeline.bars.is_empty()).then(|| page::html(result, &timeline))
+}
+
+/// The steps of all stacks in the order in which they started.
+struct Timeline<'r> {
+    bars: Vec<Bar<'r>>,
+    /// The positions of the bars on the critical path, from the first to the last.
+    critical_path: Vec<usize>,
+    related: Pairs,
+}
+
+/// A step as the page shows it.
+struct Bar<'r> {
+    step: &'r DoneStep,
+    failed: bool,
+    /// The position of the stack in the result.
+    stack: usize,
+}
+
+impl Bar<'_> {
+    fn end(&self) -> i64 {
+        self.step.started + self.step.milliseconds
+    }
+}
+
+impl<'r> Timeline<'r> {
+    fn of(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
+        let mut bars = Vec::new();
+        for (stack, of_stack) in result.stacks.iter().enumerate() {
+            let done = of_stack.steps.iter().flatten().map(|step| (step, false));
+            let failed = of_stack.failed.iter().map(|step| (step, true));
+            bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
+        }
+        bars.sort_by_key(|bar| (bar.step.started, bar.end()));
+        let related = related(result, levels);
+        Self { critical_path: critical_path(&bars, &related), bars, related }
+    }
+
+    fn start(&self) -> i64 {
+        self.bars.first().map_or(0, |bar| bar.step.started)
+    }
+
+    fn end(&self) -> i64 {
+        self.bars.iter().map(Bar::end).max().unwrap_or(0)
+    }
+}
+
+/// Pairs of positions of stacks in the result.
+type Pairs = BTreeSet<(usize, usize)>;
+
+/// Returns the stacks of which one needs the other, directly or through others. Only those wait for each other.
+fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
+    let ids: Vec<String> = result.stacks.iter().map(|stack| id(&stack.summary.key())).collect();
+    let needs = |stack: &StackResult| {
+        let is_it = |level: &&StackOfLevel| {
+            stack.summary.stack == level.stack && stack.summary.region == level.region
+        };
+        let needs = levels.iter().flatten().filter(is_it).flat_map(|stack| &stack.needs);
+        needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()
+    };
+    let direct: Vec<Vec<usize>> = result.stacks.iter().map(needs).collect();
+    let of = |stack: usize| {
+        let others = reachable([stack], |index: &usize| direct.get(*index).cloned().unwrap_or_default());
+        others.into_iter().flat_map(move |other| [(stack, other), (other, stack)])
+    };
+    (0..ids.len()).flat_map(of).collect()
+}
+
+/// Returns the steps that decided how long the run took: the one that ended last, the one because of which it
+/// did not start earlier, and so on, the first one first.
+fn critical_path(bars: &[Bar<'_>], related: &Pairs) -> Vec<usize> {
+    let last = (0..bars.len()).max_by_key(|position| bars.get(*position).map(Bar::end));
+    let mut path: Vec<usize> =
+        std::iter::successors(last, |position| reason(bars, related, *position)).collect();
+    path.reverse();
+    path
+}
+
+/// Returns the step because of which another one did not start earlier. It comes before that one in `bars`.
+fn reason(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<usize> {
+    let (earlier, later) = bars.split_at_checked(position)?;
+    let bar = later.first()?;
+    let waited_for = bar.step.waited_for.as_ref();
+    let needed = |other: &Bar<'_>| other.stack == bar.stack && Some(&other.step.logical_id) == waited_for;
+    let needed = earlier.iter().enumerate().rfind(|(_, other)| needed(other));
+    // Without such a step, it waited for its turn, for the deletes or the rollback to begin, or for a related stack. It also waited for
+    // that stack if what it needs was created early. All of this ends when another step does.
+    let gave_way = |other: &Bar<'_>| {
+        let counts = if other.stack == bar.stack {
+            needed.is_none()
+        } else {
+            related.contains(&(other.stack, bar.stack))
+        };
+        counts && other.end() <= bar.step.started
+    };
+    let before = earlier.iter().enumerate().filter(|(_, other)| gave_way(other));
+    before.chain(needed).max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{Cause, Code, Error};
+    use crate::name::RecordKey;
+    use crate::run::steps::apply::Work;
+    use crate::run::steps::finish::{Ending, Outcome, StackReport, StackSummary};
+    use crate::run::{Run, RunOperation};
+
+    const BEGIN: i64 = 1_796_070_352_000;
+
+    /// Creates a step from its logical id and type, when it started and how long it took, and what it waited
+    /// for.
+    fn step(
+        operation: Work,
+        logical_id: &str,
+        type_name: &str,
+        started: i64,
+        milliseconds: i64,
+        waited_for: &str,
+    ) -> DoneStep {
+        DoneStep {
+            logical_id: logical_id.to_owned(),
+            operation,
+            type_name: Some(type_name.to_owned()),
+            physical_id: Some("secret".to_owned()),
+            started: BEGIN + started,
+            milliseconds,
+            waited_for: (!waited_for.is_empty()).then(|| waited_for.to_owned()),
+            warning: Some("secret".to_owned()),
+        }
+    }
+
+    /// Returns the result of a run whose stacks have these reports. Each of the `levels` lists names of
+    /// stacks.
+    fn result(
+        levels: &[&str],
+        reports: Vec<(&str, Outcome, StackReport)>,
+    ) -> (RunResult, Vec<Vec<StackOfLevel>>) {
+        let run = Run::new("arn:e".into(), "nightly-7".into(), RunOperation::Deploy);
+        let key = |stack: &str| RecordKey::parse(stack, "eu-west-1").unwrap();
+        // `C<B` is a stack that needs another.
+        let needing = |stack: &str| {
+            let keys: Vec<RecordKey> = stack.split('<').map(key).collect();
+            StackOfLevel::new(&keys[0], &keys[1..])
+        };
+        let level = |level: &&str| level.split(' ').map(needing).collect();
+        let stacks = reports
+            .into_iter()
+            .map(|(stack, outcome, report)| (StackSummary::new(&key(stack), outcome), Some(report)));
+        let ending = Ending { run: &run, config: None, stacks: stacks.collect() };
+        let error = Cause::from(&Error::new(Code::ProvisioningFailed, "secret"));
+        (ending.failed(error), levels.iter().map(level).collect())
+    }
+
+    /// Returns a run in which a function could not be created, so that everything else was undone.
+    pub(crate) fn failed_run() -> (RunResult, Vec<Vec<StackOfLevel>>) {
+        use Work::{Create, Delete, Restore, Update};
+        let steps = vec![
+            step(Create, "Orders", "AWS::SQS::Queue", 0, 400, ""),
+            step(Create, "ApiRole", "AWS::IAM::Role", 5, 1900, ""),
+            step(Update, "Table", "AWS::DynamoDB::Table", 6, 6200, ""),
+            step(Create, "ApiPolicy", "AWS::IAM::Policy", 6506, 800, "Table"),
+            step(Delete, "Orders", "AWS::SQS::Queue", 12_200, 300, ""),
+            step(Delete, "ApiPolicy", "AWS::IAM::Policy", 12_200, 600, ""),
+            step(Delete, "ApiRole", "AWS::IAM::Role", 12_801, 700, "ApiPolicy"),
+            step(Restore, "Table", "AWS::DynamoDB::Table", 12_801, 4100, "ApiPolicy"),
+        ];
+        let failed = vec![step(Create, "Api", "AWS::Lambda::Function", 7307, 4870, "ApiPolicy")];
+        let web = StackReport { steps, failed, ..StackReport::default() };
+        let alarms = StackReport::default();
+        result(
+            &["WebApp", "Alarms"],
+            vec![("WebApp", Outcome::RolledBack, web), ("Alarms", Outcome::NotStarted, alarms)],
+        )
+    }
+
+    #[test]
+    fn a_run_that_did_nothing_has_no_page() {
+        let (idle, levels) = result(&["A"], vec![("A", Outcome::Failed, StackReport::default())]);
+        assert_eq!((&idle.timeline, page(&idle, &levels)), (&None, None));
+        let (failed, levels) = failed_run();
+        assert_eq!(failed.timeline.as_deref(), Some("runs/nightly-7/timeline.html"));
+        assert!(page(&failed, &levels).is_some());
+    }
+
+    #[test]
+    fn the_critical_path_leads_from_the_last_end_to_the_first_start() {
+        // Each step is `stack.resource start+duration`, and `<resource` if it waited for one.
+        let table = [
+            // The longest step is not on the path if nothing waited for it.
+            (&["A"][..], "A.a 0+9, A.b 0+2, A.c 2+8 <b", "b c"),
+            // `a` was created again after it was deleted: the later step counts.
+            (&["A"], "A.a 0+2, A.a 3+2, A.b 6+1 <a", "a a b"),
+            // `c` waited for a resource that had nothing to do, and `b` for its turn.
+            (&["A"], "A.a 0+2, A.b 2+3, A.c 5+1 <idle", "a b c"),
+            // A dependent may start before the resource is completely done.
+            (&["A"], "A.a 0+5, A.b 3+4 <a", "a b"),
+            // A stack waits only for those that it needs.
+            (&["A B", "C<B"], "A.a 0+3, B.b 0+5, C.c 7+1", "b c"),
+            (&["A B", "C<A"], "A.a 0+3, B.b 0+5, C.c 7+1", "a c"),
+            (&["A B"], "A.a 0+3, B.b 4+5", "b"),
+            // If the levels are not known, the path stays in its stack.
+            (&[], "A.a 0+3, B.b 4+5, B.c 9+1", "b c"),
+            // Steps that take no time do not lead in a circle.
+            (&["A"], "A.a 0+0, A.b 0+0, A.c 0+0", "a b c"),
+        ];
+        for (levels, steps, expected) in table {
+            let mut reports = ["A", "B", "C"].map(|stack| (stack, Outcome::Deployed, StackReport::default()));
+            for text in steps.split(", ") {
+                let mut words = text.split([' ', '.', '+']);
+                let stack = words.next().unwrap();
+                let id = words.next().unwrap();
+                let [started, milliseconds] = [(); 2].map(|()| words.next().unwrap().parse().unwrap());
+                let waited_for = words.next().unwrap_or_default().trim_start_matches('<');
+                let report = reports.iter_mut().find(|(name, ..)| *name == stack).unwrap();
+                report.2.steps.push(step(Work::Create, id, "T", started, milliseconds, waited_for));
+            }
+            let (result, levels) = result(levels, reports.into());
+            let timeline = Timeline::of(&result, &levels);
+            let path = timeline.critical_path.iter().map(|at| timeline.bars[*at].step.logical_id.as_str());
+            assert_eq!(path.collect::<Vec<_>>().join(" "), expected, "{steps}");
+        }
+    }
+}

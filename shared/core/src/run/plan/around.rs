@@ -1,0 +1,232 @@
+//! Finds what is shown beside the steps of a plan: outputs, exports, and the settings of the stack and its resources.
+
+use std::collections::BTreeMap;
+
+use indexmap::IndexSet;
+use serde_json::{Map, Value, json};
+
+use super::StackReason;
+use crate::address::ResourceAddress;
+use crate::references::exports::Why;
+use crate::run::steps::resolve::{Planned, UnplannedStack};
+use crate::schema;
+use crate::stack_plan::view::{Difference, UncertainInputs, differences, unknown_values};
+use crate::stack_plan::{self, Plan, PlannedResources, view};
+use crate::state::{AppMembership, Record};
+use crate::template::{ChangeLikelihood, ValueSources};
+use crate::text::format_time;
+use crate::timestamp::Timestamp;
+use crate::value::Node;
+
+impl UnplannedStack {
+    /// Returns the assets, outputs and exports that are shown with a plan. `consumers` are those of its
+    /// exports, by the name of the export.
+    pub fn around(&self, planned: &Planned, consumers: &BTreeMap<String, Vec<String>>) -> view::Around {
+        let mut around = view::Around {
+            assets: self.stack.inputs.config.templates.asset_count,
+            account: Some(self.routing.account.to_string()),
+            settings: self.settings(&planned.plan),
+            expiry: self.expiry(),
+            policies: self.policies(&planned.plan),
+            uncertain_inputs: self.uncertain_inputs(&planned.plan),
+            at_worst: self.at_worst(&planned.plan),
+            ..view::Around::default()
+        };
+        for (path, part) in &planned.parts {
+            let before = self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
+            let outputs = before.outputs();
+            let exports = before.importable();
+            let now = |name: &str| part.listing.preview(name);
+            // An output is shown under its own name. The name under which it is exported is shown among the
+            // exports.
+            let own = |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
+            let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
+            around.outputs.extend(
+                names.into_iter().filter(|name| own(name) && !exports.contains_key(*name)).map(|name| {
+                    view::Published {
+                        name: path.join(name).into(),
+                        before: outputs.get(name).cloned(),
+                        after: now(name),
+                    }
+                }),
+            );
+            let exported = part.listing.export_names().map(String::from);
+            let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
+            around.exports.extend(names.into_iter().map(|name| {
+                let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
+                let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
+                view::Exported {
+                    names: gone
+                        .and_then(|gone| match &gone.why {
+                            Why::Names(id) => Some(id.clone()),
+                            _ => None,
+                        })
+                        .map(String::from),
+                    consumers: consumers.get(&name).cloned().unwrap_or_default(),
+                    published: view::Published {
+                        before: exports.get(&name).cloned(),
+                        after: if is_export { now(&name) } else { None },
+                        name,
+                    },
+                }
+            }));
+        }
+        around
+    }
+
+    /// Returns the settings of the stack that a plan changes.
+    fn settings(&self, plan: &Plan) -> Vec<Difference> {
+        let config = &self.stack.inputs.config;
+        let old = self.record.deploy().unwrap_or_default();
+        // Other tools do not record the tags of a stack.
+        let knows_tags = self.record.is_empty() || !old.is_taken_over && self.record.deploy().is_some();
+        let topics = match &self.deployed.notification_arns {
+            Some(topics) => topics.as_slice(),
+            None if self.record.is_empty() => &[],
+            None => &config.notification_arns,
+        };
+        // A parameter that comes or goes shows in the resources that use it.
+        let parameters = plan.parameters.stored();
+        let kept = |own: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
+            own.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
+        };
+        let mut before = json!({
+            "TerminationProtection": old.termination_protection,
+            "Tags": if knows_tags { &old.tags } else { &config.tags },
+            "Parameters": kept(&old.parameters, &parameters),
+            "NotificationArns": topics,
+        });
+        let mut after = json!({
+            "TerminationProtection": config.termination_protection,
+            "Tags": config.tags,
+            "Parameters": kept(&parameters, &old.parameters),
+            "NotificationArns": config.notification_arns,
+        });
+        let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
+        let old_proxy = self.deployed.proxy.unwrap_or_else(|| self.record.proxy());
+        for (settings, role, proxy) in
+            [(&mut before, &old.role, old_proxy), (&mut after, &config.role, proxy)]
+        {
+            settings["ProxyStack"] =
+                json!({ "exports": proxy.exports, "imports": proxy.imports, "outputs": proxy.outputs });
+            if let Some(role) = role {
+                settings["Role"] = json!(role);
+            }
+        }
+        let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
+        let expires_at = config.expires_at(&self.record);
+        let earlier = self.earlier_expiry();
+        // Programs read these two words. People are shown the dates of `expiry` in their place.
+        let later = if earlier.is_some() && expires_at != earlier { "later" } else { "yes" };
+        for (name, old, new) in [
+            ("App", json!(app(&old.app)), json!(app(&config.app))),
+            ("RollbackTriggers", json!(old.rollback_triggers), json!(config.rollback_triggers(&self.record))),
+            ("Expires", json!(earlier.map(|_| "yes")), json!(expires_at.map(|_| later))),
+            ("Pruned", Value::Null, json!((config.reason == StackReason::Leaving).then_some(true))),
+        ] {
+            for (settings, value) in [(&mut before, old), (&mut after, new)] {
+                if !value.is_null() {
+                    settings[name] = value;
+                }
+            }
+        }
+        differences(&before, &after)
+    }
+
+    fn earlier_expiry(&self) -> Option<Timestamp> {
+        if self.inherited_expiry.is_some() { None } else { self.record.expiry() }
+    }
+
+    /// Returns the dates at which the stack expires before and after the deploy, if they differ.
+    fn expiry(&self) -> Option<Difference> {
+        let before = self.earlier_expiry();
+        let after = self.stack.inputs.config.expires_at(&self.record);
+        let date = |time: Timestamp| json!(format_time(time));
+        (before != after).then(|| Difference {
+            path: "Expires".to_owned(),
+            before: before.map(date),
+            // The time counts from the deploy, which may come days after a saved plan.
+            after: after.map(|time| json!(format!("{} if deployed now", format_time(time)))),
+        })
+    }
+
+    /// Returns the properties of the steps that were planned with values which may still change, with these as unknown.
+    fn at_worst(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Value> {
+        let Ok(tree) = self.tree() else { return BTreeMap::new() };
+        let resources = PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let evaluate = |step: &stack_plan::Step| {
+            plan.change_likelihoods
+                .get(&step.id)
+                .filter(|likelihood| **likelihood <= ChangeLikelihood::OnReplacement)?;
+            let mut worst = resources
+                .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(&step.id, known))
+                .ok()?
+                .into_preview();
+            schema::coerce(&schema::lookup(&step.type_name).unwrap_or_default(), &mut worst);
+            Some((step.id.clone(), worst))
+        };
+        plan.applies.iter().filter_map(evaluate).collect()
+    }
+
+    /// Returns the values because of which steps are checked or may replace their resources, by the ids of the steps.
+    fn uncertain_inputs(&self, plan: &Plan) -> BTreeMap<ResourceAddress, UncertainInputs> {
+        let Ok(tree) = self.tree() else { return BTreeMap::new() };
+        let resources = PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let of_step = |step: &stack_plan::Step| {
+            let expected_to_stay = *plan.change_likelihoods.get(&step.id)? == ChangeLikelihood::Unexpected;
+            let worst = resources
+                .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, known))
+                .ok()?
+                .into_preview();
+            // What is unknown in any case is shown among the changed properties.
+            let uncertain = &unknown_values(&worst) - &unknown_values(&step.desired);
+            let names: Vec<String> = uncertain.into_iter().map(str::to_owned).collect();
+            (!names.is_empty()).then(|| (step.id.clone(), UncertainInputs { names, expected_to_stay }))
+        };
+        let steps = plan
+            .applies
+            .iter()
+            .filter(|step| step.operation == stack_plan::Operation::Check || step.may_replace);
+        steps.filter_map(of_step).collect()
+    }
+
+    /// Returns the text that a property will have after a plan, unless it may still change or has a secret.
+    pub(crate) fn certain_text(
+        &self,
+        plan: &Plan,
+        address: &ResourceAddress,
+        property: &str,
+    ) -> Option<String> {
+        let tree = self.tree().ok()?;
+        let resources = PlannedResources::new(&self.record, plan);
+        let known = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
+        let Node::Map(properties) = resources
+            .with_unknown_up_to(ChangeLikelihood::OnReplacement, || tree.properties(address, known))
+            .ok()?
+        else {
+            return None;
+        };
+        properties.get(property)?.as_plain().map(str::to_owned)
+    }
+
+    /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
+    fn policies(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Vec<Difference>> {
+        let Ok(tree) = self.tree() else { return BTreeMap::new() };
+        let of_step = |step: &stack_plan::Step| {
+            let state = step.before.as_ref()?;
+            let (_, resource) = tree.resource(&step.address)?;
+            let [before, after] = [
+                [state.deletion_policy(), state.update_replace_policy()],
+                [resource.deletion_policy, resource.update_replace_policy],
+            ]
+            .map(|policies| {
+                let named = ["DeletionPolicy", "UpdateReplacePolicy"].into_iter().zip(policies);
+                named.filter_map(|(name, policy)| Some((name, json!(policy?)))).collect::<Value>()
+            });
+            Some((step.address.clone(), differences(&before, &after)))
+        };
+        plan.applies.iter().filter_map(of_step).collect()
+    }
+}

@@ -1,0 +1,39 @@
+//! Keeps the earlier values of what is a secret now out of the documents of a dry run.
+
+use indexmap::IndexMap;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::run::steps::resolve::PlanDocument;
+use crate::stack_plan::view::{Plaintexts, mask_steps, mask_values};
+use crate::state::field::convert;
+
+/// Masks them in the plan documents of a dry run, which can never be carried out afterwards. Besides their steps, outputs
+/// and imports may repeat a value on record, because an attribute keeps that value until its resource is updated.
+pub fn mask_earlier_secrets(documents: &mut [PlanDocument]) {
+    for document in &mut *documents {
+        let outputs = document.outputs.iter_mut().flat_map(IndexMap::values_mut);
+        mask_values(&document.applies, outputs.map(|output| &mut output.value));
+    }
+    let steps = documents.iter_mut().flat_map(|plan| plan.applies.iter_mut().chain(&mut plan.deletes));
+    let plaintexts = mask_steps(&mut steps.collect::<Vec<_>>());
+    if plaintexts.is_empty() {
+        return;
+    }
+    for document in documents {
+        for output in document.outputs.iter_mut().flat_map(IndexMap::values_mut) {
+            plaintexts.mask(&mut output.value);
+        }
+        mask_as_json(&mut document.imports, &plaintexts);
+        mask_as_json(&mut document.parameters, &plaintexts);
+        mask_as_json(&mut document.lookups, &plaintexts);
+    }
+}
+
+/// Masks a part of a document. It is left empty if a mask hits a name in it, which then is no valid one.
+fn mask_as_json<T: Serialize + DeserializeOwned + Default>(part: &mut T, plaintexts: &Plaintexts) {
+    let mut value = json!(part);
+    plaintexts.mask(&mut value);
+    *part = convert(&value).unwrap_or_default();
+}

@@ -1,0 +1,62 @@
+//! Reports what the steps of a plan have done, for the result of a run.
+
+use super::apply::{DoneStep, Work};
+use crate::provider::identifiers;
+use crate::stack_plan::{Counts, Operation, Plan, Step};
+use crate::state::Record;
+
+impl Plan {
+    /// Counts what the steps have done, by the record after a deploy and by the steps that have ended. A delete that is still
+    /// pending does not count.
+    pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
+        let applied = self.applies.iter().map(|step| match (&step.before, record.resource(&step.id)) {
+            (Some(before), Some(now)) if !matches!(step.operation, Operation::Adopt | Operation::Note) => {
+                if before.is_replaced_by(&now) {
+                    Some(Operation::Replace)
+                } else if step.operation == Operation::Update || before.model() != now.model() {
+                    Some(Operation::Update)
+                } else {
+                    (*before != now).then_some(Operation::Note)
+                }
+            }
+            _ => Some(step.operation),
+        });
+        let waiting = record.pending_deletes();
+        let deleted = self.deletes.iter().filter(|step| !step.is_on_record(record, &waiting)).map(|step| {
+            // A physical resource stays if another resource state names it, or if it is somebody else's.
+            let operation =
+                match ended.iter().rfind(|done| done.logical_id == step.id).map(|done| done.operation) {
+                    Some(Work::Retain) => Operation::Retain,
+                    Some(Work::Note) => Operation::Note,
+                    _ => step.operation,
+                };
+            (step, Some(operation))
+        });
+        self.count(self.applies.iter().zip(applied).chain(deleted))
+    }
+
+    /// Returns a warning for each resource that has left the record and stays in AWS, unless a step that has `ended` names it. An
+    /// invocation that dies reports no steps.
+    pub fn retained_unreported(&self, record: &Record, ended: &[DoneStep]) -> Vec<String> {
+        let waiting = record.pending_deletes();
+        let is_reported = |step: &Step| {
+            ended.iter().any(|done| {
+                done.logical_id == step.address && matches!(done.operation, Work::Retain | Work::Note)
+            })
+        };
+        let steps = self.steps().filter(|step| {
+            step.retains()
+                && !is_reported(step)
+                && step.before.is_some()
+                && !step.is_on_record(record, &waiting)
+        });
+        let warning = |step: &Step| {
+            let state = step.before.as_ref()?;
+            let ids =
+                if step.provisioner.has_parts() { identifiers(state) } else { state.cloud_control_parts() };
+            let ids: Vec<String> = ids.into_iter().map(|(_, id)| format!("`{id}`")).collect();
+            Some(format!("`{}` stays in AWS as {}", step.address, ids.join(" and ")))
+        };
+        steps.filter_map(warning).collect()
+    }
+}

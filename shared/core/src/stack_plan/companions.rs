@@ -1,0 +1,110 @@
+//! Decides whether the handler of a [companion](crate::resource_types::Companion) is asked to delete (requirement P35).
+
+use super::{Operation, Plan, Step};
+use crate::resource_types::{OnDelete, companion};
+use crate::state::{Record, ResourceState};
+
+/// Returns what the delete of a resource state does to the data of another resource.
+pub fn on_delete(state: &ResourceState) -> OnDelete {
+    companion(state.type_name())
+        .map_or(OnDelete::KeepsData, |companion| (companion.on_delete)(state.properties()))
+}
+
+/// Whether `state` is that of a companion whose handler works on the resource of `target`.
+pub fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
+    companion(state.type_name()).is_some_and(|companion| {
+        companion.target_type == target.type_name() && state.properties()[companion.target] == target.id()
+    })
+}
+
+/// Takes companions off the record without a call, if their handlers would remove the data of a resource that stays.
+pub(super) fn spare_what_stays(deletes: &mut [Step]) {
+    let is_spared = |state: &ResourceState| {
+        let of_target = |step: &&Step| step.before.as_ref().is_some_and(|target| works_on(state, target));
+        let is_deleted = || deletes.iter().filter(of_target).any(|step| step.operation == Operation::Delete);
+        let leaves_stack = || deletes.iter().any(|step| of_target(&step));
+        match on_delete(state) {
+            OnDelete::KeepsData => false,
+            OnDelete::EmptiesForDelete => !is_deleted(),
+            OnDelete::DeletesData => leaves_stack() && !is_deleted(),
+        }
+    };
+    let spared: Vec<bool> = deletes
+        .iter()
+        .map(|step| step.operation == Operation::Delete && step.before.as_ref().is_some_and(is_spared))
+        .collect();
+    for (step, _) in deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
+        step.operation = Operation::Note;
+    }
+}
+
+/// Returns the resource that the handler of a companion deletes as a whole.
+pub fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
+    let companion =
+        companion(state.type_name()).filter(|companion| companion.deletes_target(state.properties()))?;
+    Some(ResourceState::new(companion.target_type, state.properties()[companion.target].as_str()?))
+}
+
+/// Takes companions off the record without a call, if their handlers would delete a resource that the stack keeps or imports.
+pub fn spare_kept_targets(plan: &mut Plan, record: &Record) {
+    let is_kept = |target: ResourceState| {
+        let is_of_target = |step: &Step| {
+            step.type_name == target.type_name() && step.identifier.as_ref() == Some(target.id())
+        };
+        let is_own = plan.applies.iter().any(is_of_target)
+            || record.resource_states().any(|(_, state)| state.has_same_id(&target));
+        is_own && !plan.steps().any(|step| is_of_target(step) && step.removes())
+    };
+    let spared: Vec<bool> = plan
+        .deletes
+        .iter()
+        .map(|step| step.before.as_ref().and_then(deleted_target).is_some_and(is_kept))
+        .collect();
+    for (step, _) in plan.deletes.iter_mut().zip(spared).filter(|(_, is_spared)| *is_spared) {
+        step.operation = Operation::Note;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::name::LogicalId;
+    use crate::references::testing::{key, record};
+    use crate::stack_plan::deletes::deletes_but;
+    use crate::stack_plan::losses::loses_data;
+    use crate::stack_plan::{Retained, Step};
+
+    /// Returns the operation of each delete, with `!` if it loses data.
+    fn planned(policy: &str, wanted: &[&str], retained: &[&str]) -> String {
+        let resource_state = |type_name: &str, properties: Value| json!({ "resourceType": type_name, "physicalId": "id", "properties": properties, "dependencies": ["Files"] });
+        let states = json!({
+            "Files": { "resourceType": "AWS::S3::Bucket", "physicalId": "files", "deletionPolicy": policy },
+            "Emptier": resource_state("Custom::S3AutoDeleteObjects", json!({ "BucketName": "files" })),
+            "Site": resource_state("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files", "RetainOnDelete": false })),
+            "Upload": resource_state("Custom::CDKBucketDeployment", json!({ "DestinationBucketName": "files" })),
+        });
+        let listed: Vec<LogicalId> = retained.iter().map(|id| id.parse().unwrap()).collect();
+        let record = record("P", json!({ "resources": states }));
+        let retained = Retained { listed: &listed, all: false };
+        let told = |step: &Step| {
+            format!("{} {}{}", step.id, step.operation.name(), if loses_data(step) { "!" } else { "" })
+        };
+        let steps = deletes_but(&key("P"), &record, |id| wanted.contains(&id.as_str()), &retained).unwrap();
+        let mut steps: Vec<String> = steps.iter().map(told).collect();
+        steps.sort();
+        steps.join(", ")
+    }
+
+    #[test]
+    fn p35_what_stays_keeps_its_data() {
+        assert_eq!(
+            planned("Delete", &[], &[]),
+            "Emptier delete!, Files delete!, Site delete!, Upload delete"
+        );
+        let retained = "Emptier note, Files retain, Site note, Upload delete";
+        assert_eq!(planned("Retain", &[], &[]), retained);
+        assert_eq!(planned("Delete", &[], &["Files"]), retained);
+        assert_eq!(planned("Delete", &["Files"], &[]), "Emptier note, Site delete!, Upload delete");
+    }
+}

@@ -1,0 +1,675 @@
+//! Compares the properties of a resource with what AWS has.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::owners::is_list_of_resources;
+use super::same::{is_same_scalar, parse_embedded_json};
+use super::shown::{HIDDEN, is_user_defined, shown};
+use crate::json::scalar;
+use crate::resource_types::facts;
+use crate::schema::TypeSchema;
+use crate::stack_plan::shared_lists;
+use crate::state::ResourceState;
+use crate::value::{MASK, Node};
+
+/// A value that is not what it was.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Difference {
+    /// The place of the value, such as `Environment.Variables.LEVEL` or `Tags[team].Value`.
+    pub property: String,
+    /// The value that was deployed, or that AWS had before. There is none if AWS had nothing there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<Value>,
+    /// The value that AWS has. There is none if it is gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub now: Option<Value>,
+}
+
+/// How a resource differs from what was deployed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Differences {
+    /// Properties that the template sets, but that have another value in AWS.
+    pub deployed: Vec<Difference>,
+    /// Changes that do not count as drift: of properties that no template sets, and of those that AWS or other resources may change.
+    pub others: Vec<Difference>,
+}
+
+/// Members that tell the items of a list apart. AWS returns most lists in an order of its own
+/// (cloudformation-coverage-roadmap issue 1369).
+const KEYS: [&str; 12] = [
+    "Key",
+    "Name",
+    "Id",
+    "Sid",
+    "AttributeName",
+    "IndexName",
+    "PolicyName",
+    "RuleName",
+    "PathPattern",
+    "ErrorCode",
+    "DeviceName",
+    "ContainerName",
+];
+
+/// Returns the properties of a resource state, with [`MASK`] in the place of each text that has a secret.
+pub fn deployed(state: &ResourceState) -> Value {
+    masked(&state.lifted())
+}
+
+fn masked(node: &Node) -> Value {
+    match node {
+        Node::Text(text) if text.secrets().next().is_some() => MASK.into(),
+        Node::List(items) => items.iter().map(masked).collect(),
+        Node::Map(members) => members.iter().map(|(name, node)| (name.clone(), masked(node))).collect(),
+        other => other.stored().unwrap_or_default(),
+    }
+}
+
+/// Compares what AWS has with the properties that were deployed, and with what AWS had at an earlier check.
+///
+/// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
+pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, found: &Value) -> Differences {
+    let facts = facts(&schema.type_name);
+    let deployed = &substituted(deployed);
+    let comparable = comparable(schema, deployed);
+    let mut differences = Differences::default();
+    let comparison = Comparison { schema, deployed, is_exact: false };
+    for (place, difference) in comparison.all(&comparable, found) {
+        let is_added = difference.before.is_none();
+        if is_added && facts.filled_by_aws.contains(&place.top()) {
+            continue;
+        }
+        // A change inside an item of the template is drift, and so is an added item if cdkd knows all resources that add some.
+        let is_extended = facts.extended_by_aws.contains(&place.top())
+            || shared_lists(&schema.type_name).contains(&place.top())
+                && !is_list_of_resources(&schema.type_name, place.top());
+        let is_item_of_others = is_added && place.path.len() == 2 && is_extended;
+        let list = if is_item_of_others || facts.changed_by_aws.contains(&place.top()) {
+            &mut differences.others
+        } else {
+            &mut differences.deployed
+        };
+        list.push(difference);
+    }
+    let Some(earlier) = earlier else { return differences };
+    let known: Vec<String> = differences
+        .deployed
+        .iter()
+        .chain(&differences.others)
+        .map(|difference| difference.property.clone())
+        .collect();
+    let since = Comparison { schema, deployed, is_exact: true };
+    let changed_earlier = comparison.all(&comparable, earlier);
+    for (place, difference) in since.all(earlier, &observed(schema, deployed, found)) {
+        let meets = |known: &String| known.starts_with(&place.name) || place.name.starts_with(known.as_str());
+        // Somebody may have undone a change that AWS already had at the earlier check.
+        let is_undone = changed_earlier.iter().any(|(_, earlier)| {
+            earlier.property == difference.property
+                && earlier.now == difference.before
+                && (difference.now.is_some() || earlier.before.is_none())
+        });
+        if is_undone || known.iter().any(meets) {
+            continue;
+        }
+        // What the template sets in the latter was compared before.
+        let is_by_aws =
+            facts.changed_by_aws.contains(&place.top()) || facts.filled_by_aws.contains(&place.top());
+        if !is_by_aws && is_set(&comparable, &place.path) {
+            differences.deployed.push(difference);
+        } else {
+            differences.others.push(difference);
+        }
+    }
+    differences
+}
+
+/// Returns what AWS has, as far as it can be kept and compared later.
+pub fn observed(schema: &TypeSchema, deployed: &Value, found: &Value) -> Value {
+    let mut observed = found.clone();
+    schema.strip_read_only(&mut observed);
+    schema.strip_write_only(&mut observed);
+    let deployed = substituted(deployed);
+    let has_secret = |path: &[String]| is_secret(&deployed, path);
+    shown(schema, &mut Vec::new(), &observed, &has_secret)
+}
+
+/// Returns the names of the properties in which these differences are.
+pub fn changed_properties(differences: &[Difference]) -> impl Iterator<Item = &str> {
+    differences.iter().filter_map(|difference| difference.property.split(['.', '[']).next())
+}
+
+/// Returns the properties that can be compared: those that AWS returns and that can change.
+fn comparable(schema: &TypeSchema, deployed: &Value) -> Value {
+    let mut comparable = deployed.clone();
+    schema.strip_read_only(&mut comparable);
+    schema.strip_write_only(&mut comparable);
+    for path in &schema.create_only {
+        path.remove(&mut comparable);
+    }
+    comparable
+}
+
+/// Puts the substitutions of a definition into its text, as AWS has it. A text that gets a secret is not compared.
+fn substituted(deployed: &Value) -> Value {
+    let mut properties = deployed.clone();
+    if let Some(Value::String(text)) = properties.get_mut("DefinitionString") {
+        for (name, value) in deployed["DefinitionSubstitutions"].as_object().into_iter().flatten() {
+            let mark = format!("${{{name}}}");
+            let value = scalar(value).unwrap_or_default();
+            *text = if value == MASK && text.contains(&mark) { value } else { text.replace(&mark, &value) };
+        }
+    }
+    properties
+}
+
+/// Whether the properties have a value at a path, in which `*` stands for the items of a list.
+fn is_set(properties: &Value, path: &[String]) -> bool {
+    let Some((segment, rest)) = path.split_first() else { return true };
+    match &*parse_embedded_json(properties) {
+        Value::Object(members) => members.get(segment).is_some_and(|value| is_set(value, rest)),
+        Value::Array(items) => items.is_empty() || items.iter().any(|item| is_set(item, rest)),
+        _ => false,
+    }
+}
+
+fn is_secret(deployed: &Value, path: &[String]) -> bool {
+    if deployed == MASK {
+        return true;
+    }
+    let Some((segment, rest)) = path.split_first() else { return false };
+    match deployed {
+        Value::Object(members) => members.get(segment).is_some_and(|value| is_secret(value, rest)),
+        Value::Array(items) => items.iter().any(|item| is_secret(item, rest)),
+        _ => false,
+    }
+}
+
+/// A place in the properties.
+#[derive(Clone, Debug, Default)]
+struct PropertyLocation {
+    /// The place as people read it.
+    name: String,
+    /// The names on the way to it, with `*` for the items of a list.
+    path: Vec<String>,
+    /// Whether it is in a document such as a policy, to which AWS adds nothing.
+    in_document: bool,
+}
+
+impl PropertyLocation {
+    fn top(&self) -> &str {
+        self.path.first().map_or("", String::as_str)
+    }
+
+    fn member(&self, name: &str) -> Self {
+        let mut member = self.clone();
+        if !member.name.is_empty() {
+            member.name.push('.');
+        }
+        member.name.push_str(name);
+        member.path.push(name.to_owned());
+        member
+    }
+
+    fn item(&self, key: Option<&str>) -> Self {
+        let mut item = self.clone();
+        if let Some(key) = key {
+            item.name = format!("{}[{key}]", item.name);
+        }
+        item.path.push("*".to_owned());
+        item
+    }
+}
+
+struct Comparison<'c> {
+    schema: &'c TypeSchema,
+    /// The properties as they were deployed, with [`MASK`] in the place of secrets.
+    deployed: &'c Value,
+    /// Whether both values come from AWS. Otherwise AWS may have added values to those that it was given, and may not return
+    /// all of them.
+    is_exact: bool,
+}
+
+type Found = Vec<(PropertyLocation, Difference)>;
+
+/// Whether a value is a policy of IAM or a statement of one.
+fn is_policy(value: &Value) -> bool {
+    let is_statement = |value: &Value| value.get("Effect").is_some();
+    let statements = value.get("Statement");
+    is_statement(value)
+        || statements.is_some_and(is_statement)
+        || statements.and_then(Value::as_array).is_some_and(|all| all.iter().any(is_statement))
+}
+
+impl Comparison<'_> {
+    fn all(&self, before: &Value, now: &Value) -> Found {
+        let mut found = Vec::new();
+        self.compare(&PropertyLocation::default(), before, now, &mut found);
+        found
+    }
+
+    fn compare(&self, place: &PropertyLocation, before: &Value, now: &Value, found: &mut Found) {
+        let is_hidden = |value: &Value| value == MASK || value == HIDDEN;
+        if is_hidden(before) || is_hidden(now) {
+            return;
+        }
+        let name = place.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
+        let is_free = is_user_defined(self.schema, &place.path);
+        if is_same_scalar(name, before, now, is_free) {
+            return;
+        }
+        let mut place = place.clone();
+        let is_text =
+            (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).adds_to_documents;
+        place.in_document |= is_text || !place.path.is_empty() && is_policy(before);
+        match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
+            (Value::Object(before), Value::Object(now)) => self.objects(&place, before, now, found),
+            (Value::Array(before), Value::Array(now)) => self.lists(&place, before, now, found),
+            // In policies, a value may stand for a list with one item.
+            (Value::Array(before), now) if let [one] = before.as_slice() => {
+                self.compare(&place.item(None), one, now, found);
+            }
+            (before, Value::Array(now)) if let [one] = now.as_slice() => {
+                self.compare(&place.item(None), before, one, found);
+            }
+            (before, now) if is_nothing(before) && is_nothing(now) => {}
+            (before, now) => self.add(&place, Some(before), Some(now), found),
+        }
+    }
+
+    fn objects(
+        &self,
+        place: &PropertyLocation,
+        before: &Map<String, Value>,
+        now: &Map<String, Value>,
+        found: &mut Found,
+    ) {
+        if !place.path.is_empty() && is_other_choice(before, now) {
+            return self.report(place, Some(&before.clone().into()), Some(&now.clone().into()), found);
+        }
+        let is_complete = self.is_exact
+            || place.in_document
+            || self.schema.shapes.has_free_names(&place.path) == Some(true);
+        let ignores_case = facts(&self.schema.type_name).changes_case_of_names;
+        let member = |members, name: &str| {
+            let in_other_case =
+                || Map::iter(members).find(|(other, _)| ignores_case && other.eq_ignore_ascii_case(name));
+            Map::get(members, name).or_else(|| Some(in_other_case()?.1))
+        };
+        for (name, value) in before {
+            match member(now, name) {
+                Some(now) => self.compare(&place.member(name), value, now, found),
+                None if is_complete || self.is_gone(place, name, value) => {
+                    self.add(&place.member(name), Some(value), None, found);
+                }
+                None => {}
+            }
+        }
+        for (name, value) in now.iter().filter(|(name, _)| is_complete && member(before, name).is_none()) {
+            self.add(&place.member(name), None, Some(value), found);
+        }
+    }
+
+    /// Whether a property has lost its value, instead of being one that AWS does not return.
+    fn is_gone(&self, place: &PropertyLocation, name: &str, value: &Value) -> bool {
+        let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
+        place.path.is_empty() && !is_off && facts(&self.schema.type_name).always_returned.contains(name)
+    }
+
+    /// Compares lists without regard to their order.
+    fn lists(&self, place: &PropertyLocation, before: &[Value], now: &[Value], found: &mut Found) {
+        let fits = |before: &Value, now: &Value| {
+            let mut differences = Vec::new();
+            self.compare(&place.item(None), before, now, &mut differences);
+            differences.is_empty()
+        };
+        let mut left: Vec<&Value> = now.iter().filter(|item| !is_mark(item)).collect();
+        let mut gone = Vec::new();
+        for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_mark(item)) {
+            match left.iter().position(|now| fits(item, now)) {
+                Some(position) => drop(left.remove(position)),
+                // If a template has a security group rule twice, AWS keeps it only once.
+                None if item.is_object() && before[..index].contains(item) => {}
+                None => gone.push(item),
+            }
+        }
+        let is_only_one = gone.len() == 1 && left.len() == 1;
+        for item in gone {
+            let key = key_of(item);
+            let twin = left
+                .iter()
+                .position(|now| is_only_one && key.is_none() || key.is_some() && key_of(now) == key);
+            let place = place.item(key.as_deref());
+            match twin {
+                Some(position) => self.compare(&place, item, left.remove(position), found),
+                None => self.add(&place, Some(item), None, found),
+            }
+        }
+        for item in left {
+            self.add(&place.item(key_of(item).as_deref()), None, Some(item), found);
+        }
+    }
+
+    fn add(&self, place: &PropertyLocation, before: Option<&Value>, now: Option<&Value>, found: &mut Found) {
+        let is_own = place.path.last().is_some_and(|name| is_own_tag(name));
+        if is_own || [before, now].into_iter().flatten().all(is_nothing) {
+            return;
+        }
+        self.report(place, before, now, found);
+    }
+
+    fn report(
+        &self,
+        place: &PropertyLocation,
+        before: Option<&Value>,
+        now: Option<&Value>,
+        found: &mut Found,
+    ) {
+        let has_secret = |path: &[String]| is_secret(self.deployed, path);
+        let now = now.map(|now| shown(self.schema, &mut place.path.clone(), now, &has_secret));
+        let difference = Difference { property: place.name.clone(), before: before.cloned(), now };
+        found.push((place.clone(), difference));
+    }
+}
+
+/// Whether both objects choose one of several alternatives by its name, such as `{"Block": {}}`, and not the same one.
+fn is_other_choice(before: &Map<String, Value>, now: &Map<String, Value>) -> bool {
+    let is_choice =
+        |members: &Map<String, Value>| members.len() == 1 && members.values().all(Value::is_object);
+    is_choice(before) && is_choice(now) && before.keys().ne(now.keys())
+}
+
+/// Whether a value says nothing. Services differ in whether they return such values.
+pub fn is_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.iter().all(is_nothing),
+        Value::Object(members) => members.values().all(is_nothing),
+        _ => false,
+    }
+}
+
+/// Whether an item of a list is a tag that AWS or cdkd has added.
+fn is_mark(item: &Value) -> bool {
+    item["Key"].as_str().is_some_and(is_own_tag)
+}
+
+fn is_own_tag(key: &str) -> bool {
+    key.starts_with("aws:") || key.starts_with("cdkd:")
+}
+
+fn key_of(item: &Value) -> Option<String> {
+    KEYS.iter().find_map(|key| item.get(key).and_then(scalar)).filter(|key| !key.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::lookup;
+    use crate::state::ResourceState;
+    use serde_json::json;
+
+    fn told(differences: &[Difference]) -> Vec<String> {
+        let text = |value: &Option<Value>| value.as_ref().map_or("-".to_owned(), Value::to_string);
+        differences
+            .iter()
+            .map(|difference| {
+                format!("{}: {} → {}", difference.property, text(&difference.before), text(&difference.now))
+            })
+            .collect()
+    }
+
+    fn first_check(type_name: &str, deployed: &Value, found: &Value) -> [Vec<String>; 2] {
+        let schema = lookup(type_name).unwrap();
+        let Differences { deployed, others } = compare(&schema, deployed, None, found);
+        [told(&deployed), told(&others)]
+    }
+
+    #[test]
+    fn what_aws_fills_in_or_returns_otherwise_is_no_change() {
+        let policy = |principal: Value, action: Value| json!({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": principal, "Action": action, "Resource": "*"}]});
+        for (type_name, deployed, found) in [
+            (
+                "AWS::StepFunctions::StateMachine",
+                json!({"DefinitionString": r#"{"Comment": "${A}", "TimeoutSeconds": ${B}}"#, "DefinitionSubstitutions": {"A": "a", "B": 5}}),
+                json!({"DefinitionString": r#"{"Comment": "a", "TimeoutSeconds": 5}"#}),
+            ),
+            (
+                "AWS::SQS::Queue",
+                json!({"VisibilityTimeout": 30}),
+                json!({"VisibilityTimeout": "30", "DelaySeconds": 0, "QueueUrl": "u"}),
+            ),
+            // Other lists of tags are in another order, and have those of AWS and of cdkd.
+            (
+                "AWS::SQS::Queue",
+                json!({"Tags": [{"Key": "b", "Value": "2"}, {"Key": "a", "Value": "1"}]}),
+                json!({"Tags": [{"Key": "a", "Value": "1"}, {"Key": "aws:x", "Value": "y"}, {"Key": "cdkd:token", "Value": "t"}, {"Key": "b", "Value": "2"}]}),
+            ),
+            (
+                "AWS::S3::Bucket",
+                json!({"LifecycleConfiguration": {"Rules": [{"Id": "r", "Status": "Enabled", "ExpirationInDays": 3}]}}),
+                json!({"LifecycleConfiguration": {"Rules": [{"Id": "r", "Status": "Enabled", "ExpirationInDays": 3, "Prefix": "", "TagFilters": []}], "TransitionDefaultMinimumObjectSize": "all_storage_classes_128K"}}),
+            ),
+            (
+                "AWS::KMS::Key",
+                json!({"KeyPolicy": policy(json!({"AWS": "123456789012"}), json!(["kms:*"]))}),
+                json!({"KeyPolicy": policy(json!({"AWS": "arn:aws:iam::123456789012:root"}), json!("kms:*"))}),
+            ),
+            (
+                "AWS::StepFunctions::StateMachine",
+                json!({"DefinitionString": "{\"StartAt\": \"A\", \"States\": {}}"}),
+                json!({"DefinitionString": "{\"States\":{},\"StartAt\":\"A\"}"}),
+            ),
+            // The read handler does not return every property, and some only if they are on.
+            ("AWS::Lambda::Function", json!({"SnapStart": {"ApplyOn": "None"}}), json!({})),
+            ("AWS::SNS::Topic", json!({"FifoTopic": false}), json!({})),
+            // AWS has more attributes than the template, and rules of a web ACL have statements that are no policies.
+            (
+                "AWS::ElasticLoadBalancingV2::LoadBalancer",
+                json!({"LoadBalancerAttributes": [{"Key": "deletion_protection.enabled", "Value": "false"}]}),
+                json!({"LoadBalancerAttributes": [{"Key": "idle_timeout.timeout_seconds", "Value": "60"}, {"Key": "deletion_protection.enabled", "Value": "false"}]}),
+            ),
+            (
+                "AWS::Cognito::UserPool",
+                json!({"Schema": [{"Name": "tenant", "AttributeDataType": "String"}]}),
+                json!({"Schema": [{"Name": "email", "AttributeDataType": "String"}, {"Name": "custom:tenant", "AttributeDataType": "String", "Mutable": true}]}),
+            ),
+            (
+                "AWS::WAFv2::WebACL",
+                json!({"Rules": [{"Name": "r", "Statement": {"RateBasedStatement": {"Limit": 100}}}]}),
+                json!({"Rules": [{"Name": "r", "Statement": {"RateBasedStatement": {"Limit": 100, "EvaluationWindowSec": 300}}}]}),
+            ),
+            // Code is write-only, and a name cannot change.
+            (
+                "AWS::Lambda::Function",
+                json!({"Code": {"S3Bucket": "b"}, "FunctionName": "F", "Environment": {"Variables": {"PW": "***"}}}),
+                json!({"Code": {}, "FunctionName": "f", "Environment": {"Variables": {"PW": "hunter2"}}}),
+            ),
+        ] {
+            assert_eq!(first_check(type_name, &deployed, &found), [vec![""; 0], vec![]], "{type_name}");
+        }
+    }
+
+    #[test]
+    fn what_people_change_is_found() {
+        let statement = |more: Value| json!({"PolicyDocument": {"Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": more}]}});
+        for (type_name, deployed, found, expected) in [
+            (
+                "AWS::SQS::Queue",
+                json!({"VisibilityTimeout": 30}),
+                json!({"VisibilityTimeout": 60}),
+                "VisibilityTimeout: 30 → 60",
+            ),
+            (
+                "AWS::SQS::Queue",
+                json!({"Tags": [{"Key": "team", "Value": "a"}]}),
+                json!({"Tags": [{"Key": "team", "Value": "b"}]}),
+                "Tags[team].Value: \"a\" → \"b\"",
+            ),
+            (
+                "AWS::Lambda::Function",
+                json!({"Environment": {"Variables": {"A": "1"}}}),
+                json!({"Environment": {"Variables": {"A": "1", "PW": "hunter2"}}}),
+                "Environment.Variables.PW: - → \"(not shown)\"",
+            ),
+            (
+                "AWS::Lambda::Function",
+                json!({"Environment": {"Variables": {"A": "1", "B": "2"}}}),
+                json!({"Environment": {"Variables": {"A": "1"}}}),
+                "Environment.Variables.B: \"2\" → -",
+            ),
+            (
+                "AWS::IAM::RolePolicy",
+                statement(json!("arn:aws:s3:::a/*")),
+                statement(json!("*")),
+                "PolicyDocument.Statement.Resource: \"arn:aws:s3:::a/*\" → \"*\"",
+            ),
+            (
+                "AWS::S3::Bucket",
+                json!({"VersioningConfiguration": {"Status": "Enabled"}}),
+                json!({"VersioningConfiguration": {"Status": "Suspended"}}),
+                "VersioningConfiguration.Status: \"Enabled\" → \"Suspended\"",
+            ),
+            // Somebody has given a role more rights, and removed a retry from a state machine.
+            (
+                "AWS::IAM::Role",
+                json!({"Policies": [{"PolicyName": "p", "PolicyDocument": {"Statement": [{"Effect": "Allow", "Action": "a:B", "Resource": "*"}]}}]}),
+                json!({"Policies": [{"PolicyName": "p", "PolicyDocument": {"Statement": [{"Effect": "Allow", "Action": ["a:B", "a:C"], "Resource": "*"}]}}]}),
+                "Policies[p].PolicyDocument.Statement.Action: \"a:B\" → [\"a:B\",\"a:C\"]",
+            ),
+            (
+                "AWS::StepFunctions::StateMachine",
+                json!({"DefinitionString": "{\"States\": {\"A\": {\"Type\": \"Task\", \"TimeoutSeconds\": 5}}}"}),
+                json!({"DefinitionString": "{\"States\": {\"A\": {\"Type\": \"Task\"}}}"}),
+                "DefinitionString.States.A.TimeoutSeconds: 5 → -",
+            ),
+            (
+                "AWS::WAFv2::WebACL",
+                json!({"DefaultAction": {"Block": {}}}),
+                json!({"DefaultAction": {"Allow": {}}}),
+                r#"DefaultAction: {"Block":{}} → {"Allow":{}}"#,
+            ),
+            (
+                "AWS::EC2::SecurityGroup",
+                json!({"SecurityGroupIngress": [{"FromPort": 22}]}),
+                json!({}),
+                r#"SecurityGroupIngress: [{"FromPort":22}] → -"#,
+            ),
+            (
+                "AWS::Logs::LogGroup",
+                json!({"RetentionInDays": 30}),
+                json!({"LogGroupName": "l"}),
+                "RetentionInDays: 30 → -",
+            ),
+            (
+                "AWS::ElasticLoadBalancingV2::LoadBalancer",
+                json!({"LoadBalancerAttributes": [{"Key": "idle_timeout.timeout_seconds", "Value": "60"}]}),
+                json!({"LoadBalancerAttributes": [{"Key": "idle_timeout.timeout_seconds", "Value": "300"}]}),
+                "LoadBalancerAttributes[idle_timeout.timeout_seconds].Value: \"60\" → \"300\"",
+            ),
+        ] {
+            assert_eq!(
+                first_check(type_name, &deployed, &found),
+                [vec![expected.to_owned()], vec![]],
+                "{type_name}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_resources_and_services_may_change_some_properties() {
+        for (type_name, deployed, found, expected) in [
+            (
+                "AWS::ECS::Service",
+                json!({"DesiredCount": 2}),
+                json!({"DesiredCount": 5}),
+                "DesiredCount: 2 → 5",
+            ),
+            (
+                "AWS::RDS::DBInstance",
+                json!({"EngineVersion": "16.6"}),
+                json!({"EngineVersion": "16.13"}),
+                "EngineVersion: \"16.6\" → \"16.13\"",
+            ),
+            (
+                "AWS::SNS::Topic",
+                json!({"Subscription": [{"Protocol": "sqs"}]}),
+                json!({"Subscription": [{"Protocol": "lambda"}, {"Protocol": "sqs"}]}),
+                r#"Subscription: - → {"Protocol":"lambda"}"#,
+            ),
+        ] {
+            assert_eq!(
+                first_check(type_name, &deployed, &found),
+                [vec![], vec![expected.to_owned()]],
+                "{type_name}"
+            );
+        }
+    }
+
+    #[test]
+    fn later_checks_also_see_what_no_template_sets() {
+        let schema = lookup("AWS::SQS::Queue").unwrap();
+        let deployed = json!({"DelaySeconds": 3});
+        let earlier = observed(
+            &schema,
+            &deployed,
+            &json!({"DelaySeconds": 3, "VisibilityTimeout": 30, "KmsMasterKeyId": "alias/k"}),
+        );
+        let after = |found: Value| {
+            let Differences { deployed, others } = compare(&schema, &deployed, Some(&earlier), &found);
+            [told(&deployed), told(&others)]
+        };
+        let same = json!({"DelaySeconds": 3, "VisibilityTimeout": 30, "KmsMasterKeyId": "alias/k"});
+        assert_eq!(after(same), [vec![""; 0], vec![]]);
+        let others = json!({"DelaySeconds": 3, "VisibilityTimeout": 60, "KmsMasterKeyId": "alias/k"});
+        assert_eq!(after(others), [vec![], vec!["VisibilityTimeout: 30 → 60".to_owned()]]);
+        let gone = json!({"VisibilityTimeout": 30, "KmsMasterKeyId": "alias/k"});
+        assert_eq!(after(gone), [vec!["DelaySeconds: 3 → -".to_owned()], vec![]]);
+        let both = json!({"DelaySeconds": 4, "VisibilityTimeout": 30, "KmsMasterKeyId": "alias/k"});
+        assert_eq!(after(both), [vec!["DelaySeconds: 3 → 4".to_owned()], vec![]]);
+    }
+
+    #[test]
+    fn a_change_that_was_undone_by_hand_is_no_drift() {
+        for (type_name, deployed, changed, undone) in [
+            (
+                "AWS::SQS::Queue",
+                json!({"VisibilityTimeout": 30}),
+                json!({"VisibilityTimeout": 60}),
+                json!({"VisibilityTimeout": 30}),
+            ),
+            // Another resource has attached a policy, and detached it again.
+            (
+                "AWS::IAM::Role",
+                json!({"ManagedPolicyArns": ["arn:a"]}),
+                json!({"ManagedPolicyArns": ["arn:a", "arn:b"]}),
+                json!({"ManagedPolicyArns": ["arn:a"]}),
+            ),
+        ] {
+            let schema = lookup(type_name).unwrap();
+            let earlier = observed(&schema, &deployed, &changed);
+            assert_eq!(compare(&schema, &deployed, Some(&earlier), &undone), Differences::default());
+        }
+    }
+
+    #[test]
+    fn no_text_that_may_be_a_secret_is_told() {
+        let parameter = lookup("AWS::SSM::Parameter").unwrap();
+        let value = |pin: &str| json!({"Value": format!("{{\"host\": \"a\", \"pin\": \"{pin}\"}}")});
+        let found = compare(&parameter, &value("1"), None, &value("hunter2")).deployed;
+        assert_eq!(told(&found), ["Value.pin: \"1\" → \"(not shown)\""]);
+        // The template has a secret in the rule, and somebody has given the rule another name.
+        let acl = lookup("AWS::WAFv2::WebACL").unwrap();
+        let rule = |name: &str, text: &str| json!({"Rules": [{"Name": name, "Statement": {"ByteMatchStatement": {"SearchString": text}}}]});
+        let found = compare(&acl, &rule("a", "***"), None, &rule("b", "hunter2")).deployed;
+        assert!(!found.is_empty() && !told(&found).concat().contains("hunter2"), "{found:?}");
+    }
+
+    #[test]
+    fn secrets_of_the_template_are_not_compared() {
+        let mut state = ResourceState::new("AWS::SQS::Queue", "q");
+        state.set_properties(json!({"A": "x {{resolve:secretsmanager:s}}", "B": ["plain"]}));
+        assert_eq!(deployed(&state), json!({"A": "***", "B": ["plain"]}));
+    }
+}

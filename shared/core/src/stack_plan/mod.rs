@@ -1,0 +1,423 @@
+//! The plan of one stack. Its template is compared with its record, and the steps are put into the order of their dependencies.
+//!
+//! [`view`] has the plan as people and the review function get it. [`crate::run::plan`] combines the plans of all stacks of a run.
+
+mod adopt;
+mod attributes;
+mod build;
+mod calls;
+pub mod companions;
+mod coordination;
+mod deletes;
+pub mod diagnostics;
+mod diff;
+mod early;
+mod echoes;
+pub mod identity;
+pub mod irreversible;
+pub mod leftovers;
+pub mod live;
+pub mod losses;
+pub mod masked;
+pub mod masked_responses;
+mod nested;
+mod order;
+pub mod ownership;
+mod parts;
+mod permissions;
+pub mod pins;
+mod planned_values;
+pub mod provenance;
+mod recorded;
+pub(crate) mod regional_exports;
+mod removed;
+mod replacement;
+pub mod restoration;
+pub mod retained;
+pub(crate) mod revert;
+pub(crate) mod rights;
+mod rotation;
+pub mod snapshots;
+mod tags;
+#[cfg(test)]
+mod tests;
+pub mod update_route;
+mod validation;
+pub mod view;
+
+use std::collections::BTreeMap;
+
+pub use adopt::{adopt, adopt_existing, check_adoption, check_id_of_policy, no_identifier};
+pub use build::{build, build_restoring, differs_on_record, is_wanted, is_wanted_in};
+pub use coordination::Coordination;
+pub use deletes::{Retained, deletes, deletes_in, destroy, is_deleted, is_deleting, policy_of};
+pub use diff::{
+    changes_shared_list, comparable, complete_patch, depends_on_model, keep_items_of_others, kept_by_aws,
+    patch, shared_lists, take_spelling, updatable,
+};
+pub use early::{can_use_early, early_needs, is_usable_early, stabilize_later};
+pub use echoes::{drop_refused_echoes, has_refused_echoes};
+use indexmap::IndexMap;
+pub use nested::new_stack_id;
+pub use order::{dependencies_first, typical_seconds, weights};
+pub use parts::deleted_with_parent;
+pub use permissions::{changes_permissions, gives_permissions, with_new_dependencies, with_new_permissions};
+pub use planned_values::{PlannedResources, has_to_be_read};
+pub use recorded::{Recorded, RecordedSoFar, unread_attributes};
+pub use removed::{Exposure, fingerprints};
+pub use replacement::{
+    PropertyChange, RequiredChange, check_identity, fixed_identity, is_deleted_first, replacement_policy,
+};
+pub use rights::denying;
+pub use rotation::{changed_generator, refresh_secrets};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+pub use tags::{
+    changes_tags, is_marked, keep_tags_of_others, mark, masked_but_for_marks, tag, with_stack_tags,
+};
+pub use validation::{check_service_only, check_types};
+
+use crate::address::{ResourceAddress, StackPath};
+use crate::error::{Code, Error, Result};
+use crate::name::{ExportName, PhysicalId, RecordKey, ResourceType};
+use crate::provider::ProviderKind;
+use crate::references::dependents::UntracedValue;
+use crate::references::imported::Imported;
+use crate::references::proxy::ProxyPlan;
+use crate::state::{PendingDelete, Provenances, Record, ResourceState, RetiredExports};
+use crate::template::{BoundParameters, ChangeLikelihood, DeletionPolicy, LookupResults};
+
+/// What [`Step::why`] says of a replacement that the input has asked for.
+const FORCED: &str = "--recreate";
+
+/// What a step does to its resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[serde(rename_all = "camelCase")]
+#[strum(serialize_all = "camelCase")]
+pub enum Operation {
+    Create,
+    /// CloudFormation has created the resource, and cdkd takes it over as it is.
+    Adopt,
+    Update,
+    /// Create the new resource now, and delete the old one in the clean-up.
+    Replace,
+    /// No change is known, but something that the resource refers to may change.
+    Check,
+    /// Only the record changes: its dependencies or policies.
+    Note,
+    Delete,
+    /// The resource leaves the record but stays in AWS.
+    Retain,
+}
+
+impl Operation {
+    pub fn name(self) -> &'static str {
+        self.into()
+    }
+}
+
+/// When a step takes place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Phase {
+    Apply,
+    CleanUp,
+}
+
+/// What a run does to one resource. Plan, schedule, journal and rollback all use this unit.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored plan")]
+pub struct Step {
+    /// The id is unique in the plan. It is the address, with a number such as `Queue#1` for a pending delete.
+    pub id: ResourceAddress,
+    /// The stack or nested stack that the resource belongs to.
+    pub stack: String,
+    #[serde(rename = "logicalId")]
+    pub address: ResourceAddress,
+    pub phase: Phase,
+    pub operation: Operation,
+    #[serde(rename = "type")]
+    pub type_name: ResourceType,
+    /// The provider of the resource as a whole.
+    pub provisioner: ProviderKind,
+    /// Who makes the calls of the step, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider: Option<ProviderKind>,
+    /// The physical id on record.
+    pub identifier: Option<PhysicalId>,
+    /// The desired properties in stored form. Unknown parts are replaced by their reason in parentheses.
+    pub desired: Value,
+    /// The resource state on record before the step.
+    pub before: Option<ResourceState>,
+    /// The paths of the properties that differ. For a replacement, these are the ones that force it.
+    pub why: Vec<String>,
+    /// The ids of the steps that come before this one.
+    pub needs: Vec<ResourceAddress>,
+    /// The length of the longest chain of resources that waits for this one. The critical path goes first.
+    pub weight: u64,
+    /// What happens to the resource when it is deleted, or to the old one when it is replaced.
+    #[serde(default, deserialize_with = "stored_policy")]
+    pub policy: Option<DeletionPolicy>,
+    /// Whether the resource changes only because its assets moved to another storage (requirement A29).
+    pub repoints: bool,
+    /// Whether an update or a check may turn out to be a replacement: only AWS or a handler knows, or it depends on values that
+    /// are not known yet. No other update or check replaces anything (requirement P32).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_replace: bool,
+    /// Whether the update is tried although AWS may want a replacement. If it does, the deploy fails and keeps the resource.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_replacement: bool,
+    /// In a rollback, the physical id of the resource that [returns](restoration) instead of a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restores: Option<PhysicalId>,
+    /// The exports that name a resource which may be replaced. They are withdrawn before it is (requirement E24).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exports: Vec<ExportName>,
+    /// Whether the step may delete a resource that other stacks may hold (requirement E48).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_exposed: bool,
+    /// Whether a retained store leaves while its stage gets a new one of the same kind, or the resource gives up such a store of
+    /// another stack. Only the plan of the whole run knows that.
+    #[serde(skip)]
+    pub has_empty_successor: bool,
+}
+
+/// Reads the policy of a step. Plans of earlier versions of cdkd may have one that only another tool knows, which retains.
+fn stored_policy<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> std::result::Result<Option<DeletionPolicy>, D::Error> {
+    let name = Option::<String>::deserialize(from)?;
+    Ok(name.map(|name| DeletionPolicy::parse(&name).unwrap_or(DeletionPolicy::Retain)))
+}
+
+/// The number of steps that a plan has for each operation.
+#[serde_with::apply(_ => #[serde(default, skip_serializing_if = "is_zero")])]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    pub create: usize,
+    pub adopt: usize,
+    /// The number of resources that get another logical id or stack. Those that change there are counted by that, too.
+    pub r#move: usize,
+    pub update: usize,
+    pub replace: usize,
+    pub check: usize,
+    pub note: usize,
+    pub delete: usize,
+    pub retain: usize,
+    /// The number of resources that stay as they are.
+    #[serde_with(skip_apply)]
+    #[serde(default)]
+    pub unchanged: usize,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
+/// The plan of one stack.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Plan {
+    pub key: RecordKey,
+    pub parameters: BoundParameters,
+    /// The `AWS::StackId` of each nested stack, by its path.
+    pub nested: IndexMap<StackPath, String>,
+    /// The steps that create, update, replace, check or note a resource. Dependencies come first.
+    pub applies: Vec<Step>,
+    /// The steps that delete or retain a resource. Dependents come first.
+    pub deletes: Vec<Step>,
+    /// The number of resources that stay as they are.
+    pub unchanged: usize,
+    /// For each step that was planned with values which may still change, how likely the least stable one is to. It is not stored.
+    pub change_likelihoods: BTreeMap<ResourceAddress, ChangeLikelihood>,
+    /// What the stack reads from other stacks, with the values.
+    pub imports: Imported,
+    /// The facts about the account that were looked up.
+    pub lookups: LookupResults,
+    /// Whether outputs or exports differ from those on record and have to be published.
+    pub publishes: bool,
+    /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
+    pub stored_templates: Vec<StackPath>,
+    /// The values of exports that stay on record when they change.
+    pub untraced: Vec<UntracedValue>,
+    /// Where the values on record seem to come from, if the record does not say.
+    pub inferred: Provenances,
+    pub restored_responses: masked_responses::RestoredResponses,
+    /// The resources that were moved here, by this run or by one that has not succeeded.
+    pub moved_resources: Vec<ResourceAddress>,
+    /// What happens to the proxy stack, if the stack has one or gets one.
+    pub proxy: Option<ProxyPlan>,
+    /// The exports that stay for their importers although the template no longer has them.
+    pub retired: RetiredExports,
+    /// The resources that the stack has retained, and that steps take back instead of creating them.
+    pub taken_back: retained::RetainedResources,
+    pub spared_leftovers: leftovers::SparedLeftovers,
+    pub coordination: Coordination,
+    pub warnings: Vec<String>,
+}
+
+impl Plan {
+    /// Creates a plan that does nothing.
+    pub fn new(key: &RecordKey) -> Self {
+        Self {
+            key: key.clone(),
+            parameters: BoundParameters::default(),
+            nested: IndexMap::new(),
+            applies: Vec::new(),
+            deletes: Vec::new(),
+            unchanged: 0,
+            change_likelihoods: BTreeMap::new(),
+            imports: Imported::default(),
+            lookups: LookupResults::default(),
+            publishes: false,
+            stored_templates: Vec::new(),
+            untraced: Vec::new(),
+            inferred: Provenances::new(),
+            restored_responses: BTreeMap::new(),
+            moved_resources: Vec::new(),
+            proxy: None,
+            retired: RetiredExports::new(),
+            taken_back: BTreeMap::new(),
+            spared_leftovers: leftovers::SparedLeftovers::default(),
+            coordination: Coordination::default(),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Returns the plan without what it does to the proxy stack.
+    #[must_use]
+    pub fn without_proxy(self) -> Self {
+        Self { proxy: None, ..self }
+    }
+
+    /// Returns the step with an id.
+    pub fn step(&self, address: &ResourceAddress) -> Result<&Step> {
+        self.steps()
+            .find(|step| step.id == address)
+            .ok_or_else(|| Error::new(Code::InternalError, format!("the plan has no step `{address}`")))
+    }
+
+    /// Counts what the steps are to do.
+    pub fn counts(&self) -> Counts {
+        self.count(self.steps().map(|step| (step, Some(step.operation))))
+    }
+
+    /// Returns the number of resources that neither have a step nor move.
+    pub fn unchanged_in_place(&self) -> usize {
+        let only_move =
+            self.moved_resources.iter().filter(|id| self.applies.iter().all(|step| step.id != **id));
+        self.unchanged.saturating_sub(only_move.count())
+    }
+
+    /// Counts steps by their operations. A step without one has changed nothing.
+    pub(crate) fn count<'s>(&self, steps: impl Iterator<Item = (&'s Step, Option<Operation>)>) -> Counts {
+        let mut counts = Counts {
+            unchanged: self.unchanged_in_place(),
+            r#move: self.moved_resources.len(),
+            ..Counts::default()
+        };
+        for (step, operation) in steps {
+            *match operation {
+                None if self.moved_resources.contains(&step.id) => continue,
+                None => &mut counts.unchanged,
+                Some(Operation::Create) => &mut counts.create,
+                Some(Operation::Adopt) => &mut counts.adopt,
+                Some(Operation::Update) => &mut counts.update,
+                Some(Operation::Replace) => &mut counts.replace,
+                Some(Operation::Check) => &mut counts.check,
+                Some(Operation::Note) => &mut counts.note,
+                Some(Operation::Delete) => &mut counts.delete,
+                Some(Operation::Retain) => &mut counts.retain,
+            } += 1;
+        }
+        counts
+    }
+
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.applies.iter().chain(&self.deletes)
+    }
+
+    pub fn has_steps(&self) -> bool {
+        self.steps().next().is_some()
+    }
+
+    /// Returns a warning about the resources that change only because their assets moved to another storage
+    /// (requirement A29).
+    fn repointed(&self) -> Option<String> {
+        let list = |(operation, verb): (Operation, &str)| {
+            let steps = self.applies.iter().filter(|step| step.repoints && step.operation == operation);
+            let ids: Vec<String> = steps.map(|step| format!("`{}`", step.id)).collect();
+            (!ids.is_empty()).then(|| format!("{verb}: {}", crate::text::listed(&ids)))
+        };
+        let operations = [(Operation::Update, "updated"), (Operation::Replace, "replaced")];
+        let parts: Vec<String> = operations.into_iter().filter_map(list).collect();
+        (!parts.is_empty()).then(|| {
+            format!(
+                "resources of {} change only because their assets are in another storage than at the last deploy; {}",
+                self.key,
+                parts.join("; ")
+            )
+        })
+    }
+}
+
+impl Step {
+    /// Whether the resource from before the step is among the resource states of a record, or among its pending deletes
+    /// `waiting`.
+    pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
+        self.pending().is_some_and(|pending| {
+            waiting.iter().any(|known| known.is_same_resource(&pending))
+                || record
+                    .resource(&pending.logical_id)
+                    .is_some_and(|state| state.is_same_resource(&pending.state))
+        })
+    }
+
+    /// Returns the physical id of the resource that exists before the step.
+    ///
+    /// # Errors
+    /// Returns `InternalError` for a create, which has none.
+    pub fn existing_id(&self) -> Result<&PhysicalId> {
+        self.identifier.as_ref().ok_or_else(|| {
+            Error::new(Code::InternalError, format!("the step `{}` has no physical id", self.id))
+        })
+    }
+
+    /// Whether the step replaces its resource although no property asks for that.
+    pub fn is_forced(&self) -> bool {
+        self.why == [FORCED]
+    }
+
+    /// Whether the step ends a resource's time in the stack, or may do so.
+    pub fn removes(&self) -> bool {
+        self.may_replace && !self.refuses_replacement
+            || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
+    }
+
+    /// Whether other stacks have to be looked at before the step replaces its resource.
+    pub fn may_be_held(&self) -> bool {
+        self.may_replace && self.is_exposed || !self.exports.is_empty()
+    }
+
+    /// Whether the step takes a resource off the record that has left for another stack.
+    pub fn lets_go(&self) -> bool {
+        self.phase == Phase::CleanUp
+            && self.before.as_ref().is_some_and(|state| state.destination().is_some())
+    }
+
+    /// Whether the resource of the step has come from another stack in a deploy that has not succeeded.
+    pub fn has_moved_here(&self) -> bool {
+        self.before.as_ref().is_some_and(|state| state.former_stack().is_some() && state.arrival().is_some())
+    }
+
+    /// Whether the policy of the step leaves the old resource in AWS.
+    pub fn retains(&self) -> bool {
+        self.policy.is_some_and(DeletionPolicy::retains)
+    }
+
+    /// Returns the physical resource that a delete step deletes.
+    pub fn pending(&self) -> Option<PendingDelete> {
+        Some(PendingDelete::new(&self.address, self.before.clone()?))
+    }
+}

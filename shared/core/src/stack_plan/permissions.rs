@@ -1,0 +1,139 @@
+//! Finds the resources that use permissions which a run has just changed. It takes some seconds until all services know a new
+//! role or policy (requirements P18 and P25).
+
+use std::collections::BTreeSet;
+
+use indexmap::IndexMap;
+
+use super::{Operation, Step};
+use crate::address::ResourceAddress;
+use crate::name::ResourceType;
+use crate::resource_types::is_of_iam;
+
+/// Whether resources of this type give permissions.
+pub fn gives_permissions(type_name: &ResourceType) -> bool {
+    is_of_iam(type_name) || type_name.ends_with("Policy")
+}
+
+/// Returns the ids of all resources that depend on a role or policy which the plan creates or changes.
+///
+/// `needs` has the dependencies of each resource. `reads_from_run` says whether the stack reads from other stacks of the run.
+/// Any of its resources may then use a new role of theirs.
+pub fn with_new_permissions(
+    applies: &[Step],
+    needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    reads_from_run: bool,
+) -> BTreeSet<ResourceAddress> {
+    dependents(applies, needs, reads_from_run, changes_permissions)
+}
+
+/// Whether a step may create or change a role or policy.
+pub fn changes_permissions(step: &Step) -> bool {
+    step.operation != Operation::Note && gives_permissions(&step.type_name)
+}
+
+/// Returns the ids of all resources that depend on one which the plan creates. The arguments are those of
+/// [`with_new_permissions`].
+pub fn with_new_dependencies(
+    applies: &[Step],
+    needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    reads_from_run: bool,
+) -> BTreeSet<ResourceAddress> {
+    dependents(applies, needs, reads_from_run, |step| {
+        matches!(step.operation, Operation::Create | Operation::Replace)
+    })
+}
+
+/// Returns the ids of the steps for which `counts` holds, and of all resources that depend on them.
+fn dependents(
+    applies: &[Step],
+    needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    reads_from_run: bool,
+    counts: impl Fn(&Step) -> bool,
+) -> BTreeSet<ResourceAddress> {
+    if reads_from_run {
+        return needs.keys().cloned().collect();
+    }
+    let ids = applies.iter().filter(|step| counts(step)).flat_map(|step| with_parents(&step.address));
+    let mut found: BTreeSet<ResourceAddress> = ids.collect();
+    loop {
+        let uses = |address: &ResourceAddress, needs: &[ResourceAddress]| {
+            needs.iter().any(|need| found.contains(need))
+                || with_parents(address).any(|parent| found.contains(&parent))
+        };
+        let more: Vec<ResourceAddress> = needs
+            .iter()
+            .filter(|(address, needs)| !found.contains(*address) && uses(address, needs))
+            .map(|(address, _)| address.clone())
+            .collect();
+        if more.is_empty() {
+            return found;
+        }
+        found.extend(more);
+    }
+}
+
+/// Returns an id and those of the nested stacks around it.
+fn with_parents(address: &ResourceAddress) -> impl Iterator<Item = ResourceAddress> {
+    address.ancestors().chain([address.clone()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::provider::ProviderKind;
+    use crate::stack_plan::Phase;
+    use serde_json::Value;
+
+    fn step(id: &str, type_name: &str, operation: Operation) -> Step {
+        Step {
+            id: id.into(),
+            stack: "S".into(),
+            address: id.into(),
+            phase: Phase::Apply,
+            operation,
+            type_name: type_name.into(),
+            provisioner: ProviderKind::CloudControl,
+            identifier: None,
+            desired: Value::Null,
+            before: None,
+            why: Vec::new(),
+            needs: Vec::new(),
+            weight: 1,
+            policy: None,
+            repoints: false,
+            may_replace: false,
+            refuses_replacement: false,
+            restores: None,
+            provider: None,
+            exports: Vec::new(),
+            is_exposed: false,
+            has_empty_successor: false,
+        }
+    }
+
+    #[test]
+    fn p18_a_resource_uses_the_permissions_of_all_on_which_it_depends() {
+        let needs = |text: &str| -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
+            let states = text.split("; ").map(|state| state.split_once(':').unwrap());
+            states
+                .map(|(id, needs)| (id.into(), needs.split_whitespace().map(Into::into).collect()))
+                .collect()
+        };
+        let template = "Role:; Policy: Role; Function: Role Policy; Mapping: Function Queue; Queue:; \
+                        Child: Queue; Child~Role:; Child~Function: Child~Role; After: Child";
+        let create = Operation::Create;
+        let note = Operation::Note;
+        let table = [
+            (step("Policy", "AWS::IAM::Policy", create), "Function Mapping Policy"),
+            (step("Queue", "AWS::SQS::Queue", create), ""),
+            (step("Role", "AWS::IAM::Role", note), ""),
+            (step("Child~Role", "AWS::IAM::Role", create), "After Child Child~Function Child~Role"),
+        ];
+        for (step, expected) in table {
+            let found = with_new_permissions(std::slice::from_ref(&step), &needs(template), false);
+            assert_eq!(found.into_iter().collect::<Vec<_>>().join(" "), expected, "{}", step.id);
+        }
+        assert_eq!(with_new_permissions(&[], &needs("Queue:"), true).len(), 1);
+    }
+}

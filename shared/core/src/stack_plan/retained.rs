@@ -1,0 +1,240 @@
+//! A resource that a stack has retained keeps its name in AWS. If that is a fixed one, no later deploy could create the resource
+//! again, so such a deploy takes it back. The same holds for an attachment, such as the policy of a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::identity::{self, ResourceIdentity};
+use super::restoration::Earlier;
+use super::{Operation, Plan, Step};
+use crate::address::ResourceAddress;
+use crate::name::ResourceType;
+use crate::resource_types::facts;
+use crate::schema::{self, PropertyPath};
+use crate::state::{Origin, Record, ResourceState};
+use crate::template::DeletionPolicy;
+
+/// How the preview of a value begins that is not known yet.
+pub(crate) const UNKNOWN: &str = "(known after";
+
+/// The resources that a plan takes back, by their ids.
+pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
+
+/// A step that needs a name which the stack may have retained.
+pub struct WantedName<'p> {
+    step: &'p Step,
+    name: Name,
+}
+
+enum Name {
+    /// The properties with the name, and with the parents within which it is unique.
+    Properties(BTreeSet<String>),
+    /// The attachments that the step creates. Their identities may contain values that are not known yet.
+    Attachments(BTreeSet<ResourceIdentity>),
+}
+
+/// A resource that a stack has retained.
+pub struct Retained<'r> {
+    /// The id that it had in the stack, if the history tells.
+    pub id: Option<&'r ResourceAddress>,
+    pub state: &'r ResourceState,
+}
+
+impl Plan {
+    /// Returns the names that the plan needs for resources which are retained when they leave.
+    pub fn retained_names(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let mut names = self.retained_attachments(record);
+
+        for step in
+            self.applies.iter().filter(|step| makes_new_resource(step) && is_retained_when_it_leaves(step))
+        {
+            let properties = naming_properties(step);
+            // Nothing can have had a name that contains one which this run generates.
+            let is_new =
+                properties.iter().any(|name| self.generates_part_of(&step.desired[name].to_string()));
+            if !properties.is_empty() && !is_new {
+                names.push(WantedName { step, name: Name::Properties(properties) });
+            }
+        }
+        names
+    }
+
+    /// Whether the preview of a name refers to a resource that gets a generated name in this run.
+    fn generates_part_of(&self, preview: &str) -> bool {
+        // The identities of IAM are in lower case.
+        let preview = preview.to_lowercase();
+
+        self.applies.iter().any(|source| {
+            ['`', '.'].iter().any(|end| preview.contains(&format!("`{}{end}", source.id.to_lowercase())))
+                && name_property(source).is_some_and(|name| source.desired[name].is_null())
+        })
+    }
+
+    /// Returns the steps that create a retained attachment. Several may describe the same one, and any of them may come first.
+    fn retained_attachments(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
+
+        let mut retained = BTreeSet::new();
+        for step in creates().filter(|step| is_retained_when_it_leaves(step)) {
+            retained.extend(attachments(&step.type_name, &step.desired));
+        }
+        retained.retain(|identity| !self.generates_part_of(&identity.name));
+        if retained.is_empty() {
+            return Vec::new();
+        }
+
+        // What the stack still has is shared, and has never left.
+        for (id, state) in record.resource_states().chain(record.pending_resources()) {
+            retained = &retained - &identity::identities(id, state);
+        }
+
+        let mut names = Vec::new();
+        for step in creates() {
+            let wanted = &attachments(&step.type_name, &step.desired) & &retained;
+            if !wanted.is_empty() {
+                names.push(WantedName { step, name: Name::Attachments(wanted) });
+            }
+        }
+        names
+    }
+
+    /// Lets the step with an id take a resource back, instead of creating one.
+    pub(crate) fn take_back(&mut self, address: &ResourceAddress, state: ResourceState) {
+        let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
+
+        let is_uncertain = naming_properties(step).iter().any(|name| is_unknown(&step.desired[name]))
+            || has_unknown_part(&attachments(&step.type_name, &step.desired));
+        if is_uncertain {
+            let physical_id = state.id();
+            self.warnings.push(format!("`{address}` gets `{physical_id}` back, which the stack has retained, if it is given that name again"));
+        } else {
+            step.restores = Some(state.id().to_owned());
+        }
+        self.taken_back.insert(address.to_owned(), state);
+    }
+}
+
+fn makes_new_resource(step: &Step) -> bool {
+    matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
+}
+
+fn is_retained_when_it_leaves(step: &Step) -> bool {
+    matches!(step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
+}
+
+/// Returns the attachments that make up a resource with these properties.
+pub(crate) fn attachments(type_name: &ResourceType, properties: &Value) -> BTreeSet<ResourceIdentity> {
+    let described = identity::described(type_name, properties).into_iter();
+    described.map(|physical| physical.identity).filter(ResourceIdentity::is_attachment).collect()
+}
+
+fn has_unknown_part(identities: &BTreeSet<ResourceIdentity>) -> bool {
+    identities.iter().any(|identity| identity.name.contains(UNKNOWN))
+}
+
+/// Whether a record still has a resource. The history entry of a run that has failed also lists such resources as retained.
+pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
+    let mut recorded = record.resource_states().chain(record.pending_resources());
+
+    // Policies of different roles may have the same name, which is their physical id.
+    if schema::is_expanded(retained.type_name()) {
+        let parts = identity::identities(ResourceAddress::detached(), retained);
+        return recorded.any(|(id, state)| !identity::identities(id, state).is_disjoint(&parts));
+    }
+    recorded.any(|(_, state)| state.has_same_id(retained))
+}
+
+fn name_property(step: &Step) -> Option<String> {
+    Some(schema::lookup(&step.type_name)?.name.as_ref()?.property.clone())
+}
+
+/// Returns the properties that give a resource a fixed name. There are none if its name is generated, or if it is an attachment.
+fn naming_properties(step: &Step) -> BTreeSet<String> {
+    let Some(schema) = schema::lookup(&step.type_name) else { return BTreeSet::new() };
+    let facts = facts(&step.type_name);
+    let identifier: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
+
+    let (name, parents) = match (&schema.name, identifier.as_slice()) {
+        (Some(naming), _) => (naming.property.as_str(), &schema.primary_identifier),
+        (None, [only]) if only.ends_with("Name") => (*only, &schema.primary_identifier),
+        // The identifier of such a type is an ARN, as for a secret or the alias of a function.
+        (None, _) if schema.is_create_only(&PropertyPath::new(["Name"])) => ("Name", &schema.create_only),
+        (None, _) => return BTreeSet::new(),
+    };
+    if facts.is_attachment || step.desired[name].is_null() {
+        return BTreeSet::new();
+    }
+
+    let parents = parents.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
+    parents.chain(facts.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
+}
+
+fn is_unknown(preview: &Value) -> bool {
+    preview.to_string().contains(UNKNOWN)
+}
+
+/// Returns those of the retained resources which have one of the names, and fit. The latest come last.
+pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
+    let mut found = RetainedResources::new();
+
+    for WantedName { step, name } in names {
+        let latest_first =
+            retained.iter().rev().filter(|earlier| earlier.state.type_name() == step.type_name);
+        let state = match name {
+            Name::Properties(properties) => find_by_name(step, properties, latest_first),
+            Name::Attachments(wanted) => find_attachments(step, wanted, latest_first),
+        };
+
+        if let Some(state) = state
+            && matches!(state.origin(), Some(Origin::Create { .. }))
+            && Earlier::Retained(&state).can_return()
+        {
+            found.insert(step.id.clone(), state);
+        }
+    }
+    found
+}
+
+fn find_by_name<'r>(
+    step: &Step,
+    properties: &BTreeSet<String>,
+    mut retained: impl Iterator<Item = &'r Retained<'r>>,
+) -> Option<ResourceState> {
+    let Retained { state, .. } = retained.find(|earlier| {
+        properties.iter().all(|name| {
+            // Only the logical id can tell which resource a name will mean that is not known yet.
+            if is_unknown(&step.desired[name]) {
+                earlier.id == Some(&step.id)
+            } else {
+                earlier.state.properties()[name] == step.desired[name]
+            }
+        })
+    })?;
+
+    let schema = schema::lookup(&step.type_name)?;
+    let changed = schema.changed_create_only(state.properties(), &step.desired);
+    let may_fit = changed.iter().all(|path| is_unknown(&step.desired[path.top()]));
+    may_fit.then(|| (*state).clone())
+}
+
+/// Returns a retained state with only the parts that are wanted, because the update that follows would delete the others.
+fn find_attachments<'r>(
+    step: &Step,
+    wanted: &BTreeSet<ResourceIdentity>,
+    mut retained: impl Iterator<Item = &'r Retained<'r>>,
+) -> Option<ResourceState> {
+    if has_unknown_part(wanted) {
+        return retained.find(|earlier| earlier.id == Some(&step.id)).map(|earlier| earlier.state.clone());
+    }
+
+    let earlier =
+        retained.find(|earlier| !identity::identities(&step.id, earlier.state).is_disjoint(wanted))?;
+    let mut state = earlier.state.clone();
+    for part in identity::physical_resources(&step.id, earlier.state) {
+        if !wanted.contains(&part.identity) {
+            state.remove_part(&part.identifier, &part.type_name);
+        }
+    }
+    Some(state)
+}

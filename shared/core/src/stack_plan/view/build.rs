@@ -1,0 +1,236 @@
+//! Makes the view of a stack from its plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use serde_json::{Map, Value};
+
+use super::differences::{Difference, differences, is_same};
+use super::names::{self, KnownResources};
+use super::secrets::{self, Plaintexts};
+use super::stack_view::{
+    AmbiguousMove, ExportChange, ExportView, MoveView, OutputView, Reader, ResourceView, StackView,
+    UncertainInputs,
+};
+use crate::address::ResourceAddress;
+use crate::resource_types::{Grant, facts, holds_data};
+use crate::stack_plan::losses::{gives_up_store, loses_data};
+use crate::stack_plan::{Operation, Phase, Plan, Step, rights};
+use crate::state::ResourceState;
+use crate::state::field::Field;
+use crate::value::MASK;
+
+/// An output or an export, before and after the deploy.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Published {
+    /// For an output of a nested stack, the path of the stack comes first.
+    pub name: String,
+    pub before: Option<Value>,
+    /// Unknown parts are replaced by their reason in parentheses.
+    pub after: Option<Value>,
+}
+
+/// An export before and after the deploy, with the stacks that import it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Exported {
+    pub published: Published,
+    /// Why the export is withdrawn although the template still has it: its value names the resource with this
+    /// logical id, which is replaced or deleted.
+    pub names: Option<String>,
+    /// The stacks that import it, each as `Stack (region)`.
+    pub consumers: Vec<String>,
+}
+
+/// What is shown beside the steps of a plan.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Around {
+    pub account: Option<String>,
+    /// The settings of the stack that change.
+    pub settings: Vec<Difference>,
+    /// The dates at which the stack expires, if they differ.
+    pub expiry: Option<Difference>,
+    /// The deletion and replacement policies that change, by the ids of their resources.
+    pub policies: BTreeMap<ResourceAddress, Vec<Difference>>,
+    pub outputs: Vec<Published>,
+    pub exports: Vec<Exported>,
+    /// The stacks of the run that will import an export, by its name.
+    pub importers: BTreeMap<String, Vec<String>>,
+    /// The number of assets that a deploy publishes, or finds published.
+    pub assets: usize,
+    /// The construct paths by the ids of the resources.
+    pub paths: BTreeMap<ResourceAddress, String>,
+    /// The names of the resources that the stacks of the run have on record.
+    pub known: Rc<KnownResources>,
+    /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
+    pub at_worst: BTreeMap<ResourceAddress, Value>,
+    /// By the id of a step, the values because of which it is checked or may replace its resource. They have logical ids.
+    pub uncertain_inputs: BTreeMap<ResourceAddress, UncertainInputs>,
+    /// The physical ids of the resources on record that deny something.
+    pub denying: BTreeSet<String>,
+    /// The moves into and out of the stack.
+    pub moves: Vec<MoveView>,
+    /// The moves that would keep resources which the stack loses without them.
+    pub offered: Vec<MoveView>,
+    /// The resources that the stack loses although equal ones appear.
+    pub ambiguous: Vec<AmbiguousMove>,
+    /// The stage of the stack, if the input names nothing in it.
+    pub unnamed_stage: Option<String>,
+    /// Whether the stack is in the run only because it imports from others of it.
+    pub follows: bool,
+    /// The stacks outside of the run that read an output which the plan affects.
+    pub readers: Vec<Reader>,
+    /// The stacks outside of the run that depend on this leaving stack only by `addDependency`, each as `Stack (region)`.
+    pub dependents: Vec<String>,
+    /// Whether the installation changes this stack only by a saved plan.
+    pub needs_saved_plan: bool,
+    /// Whether the run is a rollback.
+    pub goes_back: bool,
+}
+
+impl Published {
+    fn changes(&self) -> bool {
+        !is_same(self.before.as_ref(), self.after.as_ref())
+    }
+
+    fn view(&self) -> OutputView {
+        OutputView {
+            name: self.name.clone(),
+            before: self.before.clone(),
+            after: self.after.clone(),
+            holds: None,
+        }
+    }
+}
+
+/// Creates the view of a plan.
+pub fn view(plan: &Plan, around: &Around) -> StackView {
+    // That a record changes goes without saying for a resource that moves.
+    let is_implied = |step: &Step| {
+        let keeps_policies = around.policies.get(&step.address).is_none_or(Vec::is_empty);
+        step.lets_go()
+            || step.operation == Operation::Note && plan.moved_resources.contains(&step.id) && keeps_policies
+    };
+    let steps = plan.steps().filter(|step| around.moves.is_empty() || !is_implied(step));
+    // So does the cancelled delete of a resource that returns.
+    let returns = |left: &Step| {
+        plan.applies.iter().any(|step| step.restores.is_some() && step.restores == left.identifier)
+    };
+    let steps = steps.filter(|step| step.operation != Operation::Note || !returns(step));
+    let outputs: Vec<OutputView> =
+        around.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
+    let exports = around.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
+    let exports: Vec<ExportView> = exports.map(|exported| export(exported, around)).collect();
+    // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
+    let rights = rights::widened(plan, &around.denying, &around.at_worst);
+    let changes = plan.steps().any(|step| step.operation != Operation::Check)
+        || !rights.is_empty()
+        || !around.settings.is_empty()
+        || !around.moves.is_empty()
+        || !outputs.is_empty()
+        || !exports.is_empty();
+    let mut view = StackView {
+        stack: plan.key.stack.as_str().to_owned(),
+        region: plan.key.region.as_str().to_owned(),
+        changes,
+        resources: steps.map(|step| resource(step, around)).collect(),
+        unchanged: plan.unchanged_in_place(),
+        outputs,
+        exports,
+        assets: around.assets,
+        reused_assets: None,
+        warnings: plan.warnings.clone(),
+        rights,
+        moves: around.moves.clone(),
+        offered_moves: around.offered.clone(),
+        ambiguous_moves: around.ambiguous.clone(),
+        settings: around.settings.clone(),
+        expiry: around.expiry.clone(),
+        identifiers: Vec::new(),
+        account: around.account.clone(),
+        unnamed_stage: around.unnamed_stage.clone(),
+        follows: around.follows,
+        readers: around.readers.clone(),
+        dependents: around.dependents.clone(),
+        needs_saved_plan: around.needs_saved_plan,
+        plaintexts: Plaintexts::default(),
+    };
+    secrets::mask_view(&mut view, plan);
+    names::add(&mut view, around);
+    view
+}
+
+fn export(exported: &Exported, around: &Around) -> ExportView {
+    let published = &exported.published;
+    let change = match (&published.before, &published.after) {
+        (None, _) => ExportChange::Add,
+        (Some(_), Some(_)) if exported.names.is_none() => ExportChange::Change,
+        (Some(_), _) => ExportChange::Withdraw,
+    };
+    ExportView {
+        output: published.view(),
+        change,
+        because: exported.names.clone(),
+        consumers: exported.consumers.clone(),
+        importers: around.importers.get(&published.name).cloned().unwrap_or_default(),
+    }
+}
+
+fn resource(step: &Step, around: &Around) -> ResourceView {
+    let nothing = Value::Object(Map::new());
+    let before = step.before.as_ref().map_or(&nothing, ResourceState::properties);
+    let (properties, statements) = match step.operation {
+        Operation::Create => (differences(&nothing, &step.desired), Vec::new()),
+        Operation::Update | Operation::Replace => {
+            (changed_properties(step, before), rights::changed_statements(before, &step.desired))
+        }
+        // The construct path of a security group rule does not say which port closes.
+        Operation::Delete if matches!(facts(&step.type_name).grant, Some(Grant::Ingress | Grant::Egress)) => {
+            (differences(before, &nothing), Vec::new())
+        }
+        _ => (Vec::new(), Vec::new()),
+    };
+    let is_replaced = step.operation == Operation::Replace;
+    let may_replace = step.may_replace && !step.refuses_replacement;
+    // By default a replacement deletes the old resource, so the policy is shown.
+    let policy = if is_replaced || may_replace { step.policy } else { None };
+    let policies = if step.phase == Phase::Apply { around.policies.get(&step.address) } else { None };
+    let nested = step.address.stack();
+    ResourceView {
+        id: step.address.to_string(),
+        nested: nested.to_string(),
+        type_name: step.type_name.to_string(),
+        operation: Field::Known(step.operation),
+        identifier: step.identifier.clone().map(String::from),
+        because: is_replaced.then(|| step.why.clone()),
+        may_replace,
+        uncertain_inputs: around.uncertain_inputs.get(&step.id).cloned(),
+        refuses_replacement: step.refuses_replacement,
+        policy,
+        loses_data: loses_data(step),
+        gives_up_store: gives_up_store(step),
+        returns: step.restores.clone().map(String::from),
+        is_created_empty: around.goes_back
+            && matches!(step.operation, Operation::Create | Operation::Replace)
+            && step.restores.is_none()
+            && holds_data(&step.type_name),
+        repoints: step.repoints,
+        statements,
+        properties,
+        policies: policies.cloned().unwrap_or_default(),
+        path: None,
+    }
+}
+
+fn changed_properties(step: &Step, before: &Value) -> Vec<Difference> {
+    let mut found = differences(before, &step.desired);
+    // If a secret now comes from another resource, its stored form is still the same. Only `why`
+    // names the property.
+    for name in &step.why {
+        let masked = step.desired.get(name).filter(|value| value.to_string().contains(MASK));
+        if masked.is_some() && !found.iter().any(|difference| difference.path.starts_with(name.as_str())) {
+            let value = masked.cloned();
+            found.push(Difference { path: name.clone(), before: value.clone(), after: value });
+        }
+    }
+    found
+}

@@ -1,0 +1,182 @@
+//! Compares two sets of properties leaf by leaf.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use similar::{Algorithm, capture_diff_slices};
+
+use crate::schema::same;
+use crate::state::field::present;
+
+/// The members by which the items of a list are told apart, such as tags, variables and containers.
+const KEYS: [&str; 6] = ["Key", "Name", "Id", "PolicyName", "IndexName", "AttributeName"];
+
+/// A difference between two sets of properties.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Difference {
+    pub path: String,
+    #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub before: Option<Value>,
+    #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub after: Option<Value>,
+}
+
+pub(crate) fn is_same(before: Option<&Value>, after: Option<&Value>) -> bool {
+    match (before, after) {
+        (Some(before), Some(after)) => same(before, after),
+        (None, None) => true,
+        _ => false,
+    }
+}
+
+/// Returns the differences leaf by leaf, in the order of `after`. What is removed comes last. A new or
+/// removed item of a list is one difference.
+pub fn differences(before: &Value, after: &Value) -> Vec<Difference> {
+    let mut found = Vec::new();
+    compare(Some(before), Some(after), "", &mut found);
+    found
+}
+
+fn compare(before: Option<&Value>, after: Option<&Value>, at: &str, found: &mut Vec<Difference>) {
+    if is_same(before, after) {
+        return;
+    }
+    let below = |segment: &str| if at.is_empty() { segment.to_owned() } else { format!("{at}.{segment}") };
+    match (before, after) {
+        (Some(Value::Object(before)), Some(Value::Object(after))) => {
+            for (key, value) in after {
+                compare(before.get(key), Some(value), &below(key), found);
+            }
+            for (key, value) in before.iter().filter(|(key, _)| !after.contains_key(*key)) {
+                compare(Some(value), None, &below(key), found);
+            }
+        }
+        (Some(Value::Array(old)), Some(Value::Array(new))) => {
+            match KEYS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
+                Some(key) => compare_by_key(old, new, key, at, found),
+                // Moved arguments of a command are easier to read in the whole list.
+                None if is_shuffled_command(old, new) => {
+                    found.push(Difference {
+                        path: at.to_owned(),
+                        before: before.cloned(),
+                        after: after.cloned(),
+                    });
+                }
+                None => compare_in_order(old, new, at, found),
+            }
+        }
+        _ => found.push(Difference { path: at.to_owned(), before: before.cloned(), after: after.cloned() }),
+    }
+}
+
+/// Whether two short lists of texts have their common items in another order.
+fn is_shuffled_command(old: &[Value], new: &[Value]) -> bool {
+    const LONGEST: usize = 16;
+    let are_short_texts =
+        [old, new].iter().all(|items| items.len() <= LONGEST && items.iter().all(Value::is_string));
+    are_short_texts
+        && old.iter().filter(|item| new.contains(item)).ne(new.iter().filter(|item| old.contains(item)))
+}
+
+/// Whether each item has another text in this member.
+fn is_key_of(key: &str, items: &[Value]) -> bool {
+    let names: Option<BTreeSet<&str>> = items.iter().map(|item| item[key].as_str()).collect();
+    names.is_some_and(|names| names.len() == items.len())
+}
+
+fn compare_by_key(old: &[Value], new: &[Value], key: &str, at: &str, found: &mut Vec<Difference>) {
+    for (index, item) in new.iter().enumerate() {
+        match old.iter().find(|earlier| earlier[key] == item[key]) {
+            Some(earlier) => {
+                let path = format!("{at}[{}]", item[key].as_str().unwrap_or_default());
+                compare(Some(earlier), Some(item), &path, found);
+            }
+            None => compare(None, Some(item), &format!("{at}.{index}"), found),
+        }
+    }
+    // A removed item has its position in the path, because its name may have become a secret, and only values are masked.
+    for (index, earlier) in old.iter().enumerate() {
+        if new.iter().all(|item| item[key] != earlier[key]) {
+            compare(Some(earlier), None, &format!("{at}.{index}"), found);
+        }
+    }
+    // The order may matter, as among the stages of a pipeline.
+    let common_keys = |items: &[Value], others: &[Value]| -> Value {
+        let keys = items.iter().map(|item| &item[key]);
+        keys.filter(|name| others.iter().any(|other| other[key] == **name)).cloned().collect()
+    };
+    let before = common_keys(old, new);
+    let after = common_keys(new, old);
+    if before != after {
+        found.push(Difference { path: format!("{at}.(order)"), before: Some(before), after: Some(after) });
+    }
+}
+
+fn compare_in_order(old: &[Value], new: &[Value], at: &str, found: &mut Vec<Difference>) {
+    let [old_texts, new_texts] =
+        [old, new].map(|items| items.iter().map(Value::to_string).collect::<Vec<_>>());
+    for operation in capture_diff_slices(Algorithm::Myers, &old_texts, &new_texts) {
+        let (_, of_old, of_new) = operation.as_tag_tuple();
+        // Where as many items come as go, each is taken for an edit of the one in its place.
+        if of_old.len() == of_new.len() {
+            for (before, after) in of_old.zip(of_new) {
+                compare(old.get(before), new.get(after), &format!("{at}.{after}"), found);
+            }
+            continue;
+        }
+        for index in of_old {
+            compare(old.get(index), None, &format!("{at}.{index}"), found);
+        }
+        for index in of_new {
+            compare(None, new.get(index), &format!("{at}.{index}"), found);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn differences_are_told_leaf_by_leaf() {
+        let told = |before: Value, after: Value| -> Vec<String> {
+            let text = |value: Option<Value>| value.map_or("-".to_owned(), |value| value.to_string());
+            let one = |difference: Difference| {
+                format!("{} {} {}", difference.path, text(difference.before), text(difference.after))
+            };
+            differences(&before, &after).into_iter().map(one).collect()
+        };
+        assert_eq!(
+            told(
+                json!({"A": 1, "B": {"C": "x", "D": [1, 2], "E": [1]}, "Gone": {"X": 1}, "N": 30}),
+                json!({"B": {"C": "y", "D": [1, 3], "E": [1, 2]}, "New": {"Y": null}, "A": 1, "N": "30"}),
+            ),
+            [r#"B.C "x" "y""#, "B.D.1 2 3", "B.E.1 - 2", r#"New - {"Y":null}"#, r#"Gone {"X":1} -"#,]
+        );
+        assert_eq!(told(json!({}), json!({})), [""; 0]);
+
+        let tags = |tags: &[(&str, &str)]| json!({ "T": tags.iter().map(|(key, value)| json!({ "Key": key, "Value": value })).collect::<Value>() });
+        assert_eq!(
+            told(tags(&[("gone", "1"), ("team", "a")]), tags(&[("new", "2"), ("team", "b")])),
+            [
+                r#"T.0 - {"Key":"new","Value":"2"}"#,
+                r#"T[team].Value "a" "b""#,
+                r#"T.0 {"Key":"gone","Value":"1"} -"#
+            ]
+        );
+        assert_eq!(
+            told(tags(&[("a", "1"), ("b", "2")]), tags(&[("b", "3"), ("a", "1")])),
+            [r#"T[b].Value "2" "3""#, r#"T.(order) ["a","b"] ["b","a"]"#]
+        );
+        assert_eq!(
+            told(json!({ "C": ["a", "b"] }), json!({ "C": ["b", "a", "c"] })),
+            [r#"C ["a","b"] ["b","a","c"]"#]
+        );
+        let rules = |ports: &[u16]| json!({ "R": ports.iter().map(|port| json!({ "Port": port })).collect::<Value>() });
+        assert_eq!(told(rules(&[80, 443]), rules(&[22, 80, 443])), [r#"R.0 - {"Port":22}"#]);
+    }
+}

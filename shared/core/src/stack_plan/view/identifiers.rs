@@ -1,0 +1,265 @@
+//! Finds the ids and ARNs of the app's own resources in the values of a plan, so that people can be shown their constructs.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde_json::Value;
+
+use super::names::{each_text, name_for_people};
+use super::stack_view::{NamedIdentifier, ResourceView, StackView};
+use super::values::texts_in;
+use crate::address::ResourceAddress;
+use crate::name::Account;
+use crate::resource_types::facts;
+use crate::schema;
+use crate::stack_plan::Operation;
+use crate::stack_plan::recorded::reference;
+use crate::state::{Record, ResourceState};
+
+/// A shorter id, such as the number of a version, may be in a value by chance.
+const SHORTEST: usize = 8;
+/// The most words that an identifier may have. The limit keeps the search in a long text linear.
+const MOST_WORDS: usize = 24;
+/// The attributes that identify a resource or a part of it. Others may identify something outside of the app, such as a key.
+const OWN_ATTRIBUTES: [&str; 12] = [
+    "AllocationId",
+    "DNSName",
+    "DefaultSecurityGroup",
+    "Endpoint.Address",
+    "GroupId",
+    "LoadBalancerFullName",
+    "Name",
+    "QueueName",
+    "ReadEndpoint.Address",
+    "RootResourceId",
+    "TargetGroupFullName",
+    "TopicName",
+];
+
+/// The construct that each identifier stands for, such as `Data/Files` or `Data/Files.Arn`. An identifier that several resources
+/// have stands for none.
+#[derive(Clone, Debug, Default)]
+pub struct Identifiers(BTreeMap<String, Option<String>>);
+
+impl Identifiers {
+    /// Adds the resources of a stack. `paths` are by their ids.
+    pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
+        let region = record.region();
+        for (id, state) in record.resource_states() {
+            let Some(path) = name_for_people(id, state, paths) else { continue };
+            // A policy or a custom resource may be identified by the resource to which it belongs.
+            if facts(state.type_name()).is_attachment || schema::is_custom(state.type_name()) {
+                continue;
+            }
+            for (identifier, attribute) in identifiers_of(state) {
+                // People know a name that the template sets, and the same word may mean something else elsewhere.
+                let is_chosen = texts_in(state.properties()).contains(&identifier.as_str());
+                // Settings of an account or a region are identified by these, which are part of every ARN.
+                let is_place = identifier.parse::<Account>().is_ok()
+                    || region.as_ref().is_some_and(|region| region.as_str() == identifier);
+                if identifier.len() < SHORTEST || is_chosen || is_place {
+                    continue;
+                }
+                let construct = format!("{path}{attribute}");
+                let known = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
+                known.take_if(|known| *known != construct);
+            }
+        }
+    }
+
+    /// Lists in a view the identifiers that its values have. Call it after [`mask_secrets`](super::mask_secrets), so that the list
+    /// has no text which the values hide.
+    pub fn list_in(&self, view: &mut StackView) {
+        let mut found = BTreeMap::new();
+        for value in view.values_mut() {
+            for text in texts_in(value) {
+                for (range, construct) in self.find(text) {
+                    found.insert(text.get(range).unwrap_or_default().to_owned(), construct.to_owned());
+                }
+            }
+        }
+        // A value that reads like a construct could not be told from the real one.
+        for value in view.values_mut() {
+            for text in texts_in(value).into_iter().filter(|text| text.contains("${")) {
+                found.retain(|_, construct| !text.contains(&format!("${{{construct}}}")));
+            }
+        }
+        for identifier in self.dangling(view) {
+            found.remove(&identifier);
+        }
+        view.identifiers =
+            found.into_iter().map(|(value, construct)| NamedIdentifier { value, construct }).collect();
+    }
+
+    /// Returns the identifiers that new values have although their resources go. They must not read like live references.
+    fn dangling(&self, view: &StackView) -> Vec<String> {
+        let goes =
+            |resource: &&ResourceView| resource.is(Operation::Replace) || resource.is(Operation::Delete);
+        let going: Vec<&str> = view.resources.iter().filter(goes).map(ResourceView::name).collect();
+        let properties = view.resources.iter().flat_map(|resource| &resource.properties);
+        let mut dangling = Vec::new();
+        for text in properties.filter_map(|property| property.after.as_ref()).flat_map(texts_in) {
+            for (range, construct) in self.find(text) {
+                let is_of = |path: &&str| construct == *path || construct.starts_with(&format!("{path}."));
+                if going.iter().any(is_of) {
+                    dangling.extend(text.get(range).map(str::to_owned));
+                }
+            }
+        }
+        dangling
+    }
+
+    pub(crate) fn listed_in(view: &StackView) -> Self {
+        let listed = view.identifiers.iter();
+        Self(listed.map(|named| (named.value.clone(), Some(named.construct.clone()))).collect())
+    }
+
+    /// Writes each identifier in a value as `${Data/Files.Arn}`, as `cdk diff` does.
+    pub(crate) fn replace(&self, value: &mut Value) {
+        each_text(vec![value], &|text| Some(self.replaced(text, false)));
+    }
+
+    /// Does the same in a value that becomes part of a sentence. There, a construct at the start of a text needs no braces.
+    pub(crate) fn replace_in_sentence(&self, value: &mut Value) {
+        each_text(vec![value], &|text| Some(self.replaced(text, true)));
+    }
+
+    fn replaced(&self, text: &str, starts_bare: bool) -> String {
+        let mut replaced = text.to_owned();
+        for (range, construct) in self.find(text).into_iter().rev() {
+            if starts_bare && range.start == 0 {
+                replaced.replace_range(range, construct);
+            } else {
+                replaced.replace_range(range, &format!("${{{construct}}}"));
+            }
+        }
+        replaced
+    }
+
+    /// Returns the places of the identifiers in a text, with their constructs. Only whole words match, and the longest match wins.
+    fn find(&self, text: &str) -> Vec<(Range<usize>, &str)> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
+        let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
+        let mut starts = vec![0];
+        let mut ends = Vec::new();
+        for (at, separator) in text.match_indices(is_separator) {
+            ends.push(at);
+            starts.push(at + separator.len());
+        }
+        ends.push(text.len());
+
+        let mut found: Vec<(Range<usize>, &str)> = Vec::new();
+        for (word, start) in starts.into_iter().enumerate() {
+            if found.last().is_some_and(|(earlier, _)| start < earlier.end) {
+                continue;
+            }
+            let mut longest_first = ends.iter().skip(word).take(MOST_WORDS).rev();
+            found.extend(longest_first.find_map(|&end| {
+                let construct = self.0.get(text.get(start..end)?)?.as_deref()?;
+                Some((start..end, construct))
+            }));
+        }
+        found
+    }
+}
+
+/// Returns the texts that identify a resource, each with what follows the construct path in its place.
+fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
+    let mut identifiers = BTreeMap::new();
+    for name in OWN_ATTRIBUTES {
+        let text = state.stored_attributes().and_then(|attributes| {
+            attributes
+                .get(name)
+                .or_else(|| attributes.pointer(&format!("/{}", name.replace('.', "/"))))?
+                .as_str()
+        });
+        identifiers.extend(text.map(|text| (text.to_owned(), format!(".{name}"))));
+    }
+    // Of two equal texts, the later one counts.
+    identifiers.extend(reference(state).as_plain().map(|id| (id.to_owned(), String::new())));
+    identifiers.extend(state.arn().map(|arn| (arn.to_owned(), ".Arn".to_owned())));
+    identifiers
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::references::testing::key;
+    use crate::stack_plan::view::from_json;
+
+    fn identifiers() -> Identifiers {
+        let mut record = Record::new(&key("Data"));
+        let mut paths = BTreeMap::new();
+        for (id, name, properties) in [
+            ("Files", "data-files-x1y2", json!({})),
+            ("Named", "production", json!({ "BucketName": "production" })),
+            ("Short", "v1", json!({})),
+            ("Account", "123456789012", json!({})),
+            ("Region", "us-east-1", json!({})),
+            ("One", "the-same-id", json!({})),
+            ("Other", "the-same-id", json!({})),
+        ] {
+            let mut state = ResourceState::new("AWS::S3::Bucket", name);
+            state.set_properties(properties);
+            state.set_attributes(from_json(&json!({ "Arn": format!("arn:aws:s3:::{name}") })));
+            record.put_resource(&id.into(), state);
+            paths.insert(id.into(), format!("Data/{id}"));
+        }
+        let mut identifiers = Identifiers::default();
+        identifiers.add(&record, &paths);
+        identifiers
+    }
+
+    #[test]
+    fn ids_and_arns_are_shown_as_their_constructs() {
+        for (text, expected) in [
+            ("data-files-x1y2", "${Data/Files}"),
+            ("arn:aws:s3:::data-files-x1y2/*", "${Data/Files.Arn}/*"),
+            ("s3://data-files-x1y2/ä → arn:aws:s3:::production", "s3://${Data/Files}/ä → ${Data/Named.Arn}"),
+        ] {
+            assert_eq!(identifiers().replaced(text, false), expected);
+        }
+    }
+
+    #[test]
+    fn a_text_that_may_mean_something_else_stays() {
+        for text in [
+            "production",
+            "v1",
+            "the-same-id",
+            "arn:aws:s3:::data-files-x1y2-copy",
+            "arn:aws:s3:::production.au/*",
+            "arn:aws:sqs:us-east-1:123456789012:jobs",
+        ] {
+            assert_eq!(identifiers().replaced(text, false), text);
+        }
+    }
+
+    #[test]
+    fn an_identifier_stays_if_its_construct_would_mislead() {
+        let replaced = json!({ "path": "Data/Files", "operation": "replace" });
+        let keeps_old_name = json!({ "properties": [{ "path": "Value", "after": "data-files-x1y2" }] });
+        let lookalike = json!({ "properties": [{ "before": "data-files-x1y2", "after": "${Data/Files}" }] });
+        for resources in [json!([replaced, keeps_old_name]), json!([lookalike])] {
+            let mut view: StackView = from_json(&json!({ "resources": resources }));
+            identifiers().list_in(&mut view);
+            assert_eq!(view.identifiers, []);
+        }
+    }
+
+    #[test]
+    fn a_view_lists_only_what_its_values_show() {
+        let mut view: StackView =
+            from_json(&json!({ "outputs": [{ "name": "A", "before": "***", "after": "data-files-x1y2" }] }));
+        identifiers().list_in(&mut view);
+        assert_eq!(
+            json!(view.identifiers),
+            json!([{ "value": "data-files-x1y2", "construct": "Data/Files" }])
+        );
+    }
+}

@@ -1,0 +1,40 @@
+//! A [`StackView`] has all that people and the review function learn about a plan. [`crate::render::plan`] turns views into text.
+//!
+//! A view contains stored forms, so a secret is its dynamic reference or a mask, and its earlier value is a mask. It contains no
+//! execution, and no time but that of an expiry, so equal plans give equal bytes.
+
+pub mod approval;
+pub(crate) mod assets;
+mod build;
+pub(crate) mod differences;
+pub(crate) mod identifiers;
+mod names;
+pub(crate) mod outsiders;
+mod pending;
+mod secrets;
+pub(crate) mod stack_view;
+pub(crate) mod values;
+
+pub use assets::count_reused_assets;
+pub use build::{Around, Exported, Published, view};
+pub use differences::{Difference, differences};
+pub use identifiers::Identifiers;
+pub(crate) use names::unknown_values;
+pub use names::{KnownResources, name_imports};
+pub use secrets::{Plaintexts, mask_restored_secrets, mask_secrets};
+pub(crate) use secrets::{mask_steps, mask_values};
+pub use stack_view::{
+    AmbiguousMove, ExportChange, ExportView, MoveView, NamedIdentifier, OutputView, Place, Reader,
+    ReaderEffect, ResourceView, StackView, UncertainInputs,
+};
+
+pub use super::rights::{Right, RightChange, StatementChange};
+
+/// How a warning begins that says why a deploy would be refused.
+pub const REFUSED: &str = "a deploy would be refused: ";
+
+/// Reads a view from its JSON, as a client does.
+#[cfg(test)]
+pub(crate) fn from_json<T: serde::de::DeserializeOwned>(document: &serde_json::Value) -> T {
+    crate::state::field::convert(document).unwrap()
+}

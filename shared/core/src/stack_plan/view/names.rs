@@ -1,0 +1,224 @@
+//! Puts construct paths into the views of plans, because people know constructs and not logical ids.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
+use serde_json::{Value, json};
+
+use super::build::Around;
+use super::secrets;
+use super::stack_view::StackView;
+use super::values::texts_in;
+use crate::address::ResourceAddress;
+use crate::assembly::automatic_output;
+use crate::name::RecordKey;
+use crate::references::imported::later_value;
+use crate::resource_types::facts;
+use crate::schema;
+use crate::state::{Record, ResourceState};
+
+/// What stands for a value of a resource that is not known yet, up to the logical id.
+static OF_RESOURCE: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"(\((?:known after|may change with) `)([\w~]+)").ok());
+/// What stands for a value of another stack that is not known yet.
+static OF_STACK: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"\((known after the deploy of [^`]+`[^`]+`)\)").ok());
+
+/// The construct paths of resources on record, by their physical ids and their ARNs. A name that several have stands for none.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct KnownResources(BTreeMap<String, Option<String>>);
+
+impl KnownResources {
+    /// Adds the resources of a stack. `paths` are by their ids.
+    pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
+        for (state, path) in record
+            .resource_states()
+            .filter_map(|(id, state)| Some((state, name_for_people(id, state, paths)?)))
+        {
+            // A policy or a custom resource may be identified by the resource to which it belongs.
+            if facts(state.type_name()).is_attachment || schema::is_custom(state.type_name()) {
+                continue;
+            }
+            for name in state.arn().into_iter().chain([state.id().as_str()]) {
+                self.0
+                    .entry(name.to_owned())
+                    .or_insert_with(|| Some(path.to_owned()))
+                    .take_if(|known| known != path);
+            }
+        }
+    }
+
+    fn path(&self, name: &str) -> Option<&str> {
+        self.0.get(name)?.as_deref()
+    }
+
+    /// Returns the holders of a policy with the known construct paths in the place of their names, or none if no path is known.
+    fn paths_of_holders(&self, holders: &[Value]) -> Vec<Value> {
+        let path_of = |holder: &Value| self.path(holder.as_str()?);
+        if holders.iter().all(|holder| path_of(holder).is_none()) {
+            return Vec::new();
+        }
+        holders
+            .iter()
+            .map(|holder| path_of(holder).map_or_else(|| holder.clone(), |path| json!(path)))
+            .collect()
+    }
+
+    /// Replaces the ARN of a resource at the beginning of a text, such as that of a table in the ARN of its indexes, and the id of a
+    /// security group.
+    fn named(&self, text: &str) -> Option<String> {
+        if text.starts_with("sg-") {
+            return self.path(text).map(str::to_owned);
+        }
+        let ends = std::iter::once(text.len()).chain(text.rmatch_indices(['/', ':']).map(|(at, _)| at));
+        let mut parts =
+            ends.filter_map(|end| text.split_at_checked(end)).filter(|(arn, _)| arn.starts_with("arn:"));
+        parts.find_map(|(arn, rest)| Some(format!("{}.Arn{rest}", self.path(arn)?)))
+    }
+}
+
+/// Returns the construct path of a resource. A security group of a plain template gets its logical id, because `sg-…` tells nothing.
+pub(super) fn name_for_people<'n>(
+    id: &'n str,
+    state: &ResourceState,
+    paths: &'n BTreeMap<ResourceAddress, String>,
+) -> Option<&'n str> {
+    match paths.get(id) {
+        Some(path) => Some(path),
+        None => facts(state.type_name()).has_unreadable_id.then_some(id),
+    }
+}
+
+/// Adds the construct paths of a stack to its view.
+pub(super) fn add(view: &mut StackView, around: &Around) {
+    let Around { paths, known, .. } = around;
+    for resource in &mut view.resources {
+        resource.path = paths.get(resource.id.as_str()).cloned();
+        for name in resource.uncertain_inputs.iter_mut().flat_map(|inputs| &mut inputs.names) {
+            let (id, attribute) = name.split_at(name.find('.').unwrap_or(name.len()));
+            if let Some(path) = paths.get(id) {
+                *name = format!("{path}{attribute}");
+            }
+        }
+    }
+    for right in &mut view.rights {
+        right.path = paths.get(right.id.as_str()).cloned();
+        right.who_paths = known.paths_of_holders(&right.who);
+        right.on_paths = known.paths_of_holders(&right.on);
+        let mut gained = right.new_part().clone();
+        each_text(vec![&mut gained], &|text| known.named(text));
+        if gained != right.what {
+            right.gained = Some(gained);
+        }
+    }
+    for output in view.published_mut() {
+        output.holds = automatic_output::in_words(&output.name, paths);
+    }
+    // An output with a dot is one of another stack.
+    for reader in view.readers.iter_mut().filter(|reader| !reader.output.contains('.')) {
+        reader.holds = automatic_output::in_words(&reader.output, paths);
+    }
+    replace_unknown(view, OF_RESOURCE.as_ref(), &|found| {
+        format!("{}{}", &found[1], paths.get(&found[2]).map_or(&found[2], String::as_str))
+    });
+}
+
+/// Returns the values of resources that are marked as unknown in some properties, such as `Queue` or `Queue.Arn`.
+pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<&str> {
+    let marks = texts_in(properties).into_iter().flat_map(|text| text.split("(known after `").skip(1));
+    let quoted = marks.filter_map(|mark| mark.split_once('`'));
+    quoted.filter(|(_, rest)| rest.starts_with(')')).map(|(name, _)| name).collect()
+}
+
+/// Says in the views of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.
+pub fn name_imports(views: &mut [StackView]) {
+    let mut published = BTreeMap::<String, String>::new();
+    for view in views {
+        let unnamed = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
+        replace_unknown(view, OF_STACK.as_ref(), &|found| {
+            published.get(&found[1]).cloned().unwrap_or_else(|| found[0].to_owned())
+        });
+        if let Some(unnamed) = unnamed {
+            secrets::mask_imported(view, &unnamed);
+        }
+        let Ok(root) = RecordKey::parse(&view.stack, &view.region) else {
+            continue;
+        };
+        for output in view.published() {
+            let (path, name) = ResourceAddress::borrowed(&output.name).parts();
+            if let Some(Value::String(value)) = &output.after {
+                published.insert(later_value(&path.record_key(&root), &name), value.clone());
+            }
+        }
+    }
+}
+
+fn replace_unknown(
+    view: &mut StackView,
+    pattern: Option<&Regex>,
+    replacement: &dyn Fn(&Captures<'_>) -> String,
+) {
+    let Some(pattern) = pattern else { return };
+    let replaced =
+        |text: &str| text.contains('`').then(|| pattern.replace_all(text, replacement).into_owned());
+    each_text(view.values_mut(), &replaced);
+}
+
+/// Replaces the texts in some values for which a function returns another one.
+pub(super) fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> Option<String>) {
+    while let Some(value) = values.pop() {
+        match value {
+            Value::String(text) => {
+                if let Some(new) = replaced(text) {
+                    *text = new;
+                }
+            }
+            Value::Array(items) => values.extend(items),
+            Value::Object(fields) => values.extend(fields.values_mut()),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::plan::right;
+    use crate::stack_plan::view::from_json;
+
+    #[test]
+    fn an_arn_on_record_is_called_by_its_construct() {
+        let known =
+            KnownResources(BTreeMap::from([("arn:t/orders".to_owned(), Some("Data/Orders".to_owned()))]));
+        let named = ["arn:t/orders", "arn:t/orders/index/*", "arn:t/orders-2"]
+            .map(|text| known.named(text).unwrap_or_default());
+        assert_eq!(named, ["Data/Orders.Arn", "Data/Orders.Arn/index/*", ""]);
+    }
+
+    #[test]
+    fn a_grant_on_a_new_import_names_the_construct() {
+        let around = |id: &str, path: &str| Around {
+            paths: BTreeMap::from([(id.into(), path.into())]),
+            known: KnownResources(BTreeMap::from([("api-role-1".to_owned(), Some(path.to_owned()))])).into(),
+            ..Around::default()
+        };
+        let export = "Data:ExportsOutputFnGetAttFiles8E6940B8Arn0B2E8F1C";
+        let mut data: StackView = from_json(&json!({
+            "stack": "Data", "region": "eu-west-1",
+            "exports": [{ "name": export, "after": "(known after `Files8E6940B8.Arn`)" }],
+        }));
+        add(&mut data, &around("Files8E6940B8", "Dev/Data/Files"));
+        let imported =
+            format!("({})/*", later_value(&RecordKey::parse("Data", "eu-west-1").unwrap(), export));
+        let what = json!({ "Action": "s3:*", "Resource": imported });
+        let mut api: StackView = from_json(
+            &json!({ "rights": [{ "id": "Policy", "change": "allow", "who": ["api-role-1"], "what": what }] }),
+        );
+        add(&mut api, &around("Role1ABCC5F0", "Dev/Api/Role"));
+        let mut views = [data, api];
+        name_imports(&mut views);
+        assert_eq!(views[0].exports[0].output.holds.as_deref(), Some("the ARN of Dev/Data/Files"));
+        assert_eq!(right::in_words(&views[1].rights[0]), "+ Dev/Api/Role may s3:* on Dev/Data/Files.Arn/*");
+    }
+}

@@ -1,0 +1,141 @@
+//! Says what a plan means for stacks outside of the run that cannot refuse it: readers of its outputs, and dependents.
+
+use crate::address::ResourceAddress;
+use indexmap::{IndexMap, IndexSet};
+
+use super::stack_view::{OutputView, Reader, ReaderEffect, StackView};
+use crate::text::listed;
+
+/// Returns a sentence for each reader and effect. Losses come first.
+pub(crate) fn readers_in_words(plan: &StackView) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for effect in [ReaderEffect::Loses, ReaderEffect::Outdated] {
+        let mut by_stack = IndexMap::<String, Vec<&Reader>>::new();
+        for reader in plan.readers.iter().filter(|reader| reader.effect == effect) {
+            by_stack.entry(name_of(reader)).or_default().push(reader);
+        }
+        sentences.extend(by_stack.iter().map(|(stack, reads)| sentence(plan, stack, reads, effect)));
+    }
+    sentences
+}
+
+/// Returns a sentence for each stack that depends on a leaving one.
+pub(crate) fn dependents_in_words(plan: &StackView) -> Vec<String> {
+    let sentence = |dependent| format!("{dependent} depends on {}, and stays without it", plan.stack);
+    plan.dependents.iter().map(sentence).collect()
+}
+
+/// Names a reader as `Stack (region)`.
+pub(crate) fn name_of(reader: &Reader) -> String {
+    if reader.is_in_cloudformation {
+        return "a stack of CloudFormation".to_owned();
+    }
+    format!("{} ({})", reader.stack, reader.region)
+}
+
+fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffect) -> String {
+    let values: IndexSet<String> = reads.iter().map(|read| value_in_words(plan, read)).collect();
+    let values = listed(&Vec::from_iter(values));
+    // A reader can follow only if there still is a value to read.
+    let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
+    match effect {
+        _ if reads.iter().all(|read| read.is_in_cloudformation) => {
+            format!("{stack} may read {values}, and loses the value or what it names")
+        }
+        ReaderEffect::Outdated => {
+            format!("{stack} keeps the old value of {values}: `--update-consumers` gives it the new one")
+        }
+        ReaderEffect::Loses if reads.iter().all(has_new_value) => format!(
+            "{stack} reads {values}, and may lose what the old value names: `--update-consumers` gives it the new one first"
+        ),
+        ReaderEffect::Loses if reads.iter().all(|read| relay_of(read).is_some()) => {
+            format!("{stack} has read {values}, and may lose what that names: deploy it in the same run")
+        }
+        ReaderEffect::Loses => format!("{stack} reads {values}, and loses the value or what it names"),
+    }
+}
+
+fn value_in_words(plan: &StackView, read: &Reader) -> String {
+    let holds = read.holds.clone().or_else(|| output_of(plan, read)?.holds.clone());
+    let (stack, output) = relay_of(read).unwrap_or((&plan.stack, &read.output));
+    holds.unwrap_or_else(|| format!("the output {output} of {stack}"))
+}
+
+/// Returns the stack and the output, if the value has not come straight from the plan's own stack.
+fn relay_of(read: &Reader) -> Option<(&str, &str)> {
+    read.output.split_once('.')
+}
+
+/// Finds the output that is read, if the plan changes it. A read names the output of a nested stack without the path of that stack.
+fn output_of<'p>(plan: &'p StackView, read: &Reader) -> Option<&'p OutputView> {
+    let exact = plan.published().find(|output| output.name == read.output);
+    exact.or_else(|| {
+        plan.published().find(|output| ResourceAddress::borrowed(&output.name).logical_id() == read.output)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::render::plan::{Remarks, markdown, page, text};
+    use crate::stack_plan::view::{approval, from_json};
+
+    fn plan() -> StackView {
+        let read = |stack: &str, output: &str, effect: &str| json!({ "stack": stack, "region": "us-east-1", "output": output, "effect": effect });
+        from_json(&json!({
+            "stack": "Data", "region": "eu-west-1", "changes": true,
+            "outputs": [
+                { "name": "Size", "before": "1", "after": "2" },
+                { "name": "Table", "before": "t", "after": "(known after `T`)", "holds": "the name of Data/Orders" },
+                { "name": "Gone", "before": "g" },
+            ],
+            "readers": [read("Web", "Size", "outdated"), read("Api", "Table", "loses"), read("Jobs", "Gone", "loses")],
+            "dependents": ["Seed (eu-west-1)"],
+        }))
+    }
+
+    #[test]
+    fn the_hint_is_given_only_where_a_reader_can_follow() {
+        assert_eq!(
+            readers_in_words(&plan()),
+            [
+                "Api (us-east-1) reads the name of Data/Orders, and may lose what the old value names: `--update-consumers` gives \
+                 it the new one first",
+                "Jobs (us-east-1) reads the output Gone of Data, and loses the value or what it names",
+                "Web (us-east-1) keeps the old value of the output Size of Data: `--update-consumers` gives it the new one",
+            ]
+        );
+    }
+
+    #[test]
+    fn every_summary_names_readers_and_dependents() {
+        let plans = [plan()];
+        let text = text(&plans);
+        let comment = markdown(&plans, Remarks::default());
+        let page = page(&plans, Remarks::default());
+        let summaries = [
+            text.split_once("Summary").unwrap().1,
+            comment.split_once("<details>").unwrap().0,
+            page.split_once("</dl>").unwrap().0,
+        ];
+        for summary in summaries {
+            for name in ["Web (us-east-1)", "Api (us-east-1)", "Jobs (us-east-1)", "Seed (eu-west-1)"] {
+                assert!(summary.contains(name), "{name}: {summary}");
+            }
+        }
+        assert!(text.contains("! readers") && text.contains("! dependents"), "{text}");
+    }
+
+    #[test]
+    fn a_terminal_asks_only_for_a_loss() {
+        let mut plans = [plan()];
+        assert_eq!(
+            approval::concerns(&plans, None),
+            ["it may remove what these stacks read: Api (us-east-1), Jobs (us-east-1)"]
+        );
+        plans[0].readers.retain(|reader| reader.effect == ReaderEffect::Outdated);
+        assert!(approval::concerns(&plans, None).is_empty());
+    }
+}

@@ -1,0 +1,117 @@
+//! Writes the values of a plan. Of two long ones, only what they have in common is left out.
+
+use serde_json::Value;
+use similar::{Algorithm, DiffTag, capture_diff_slices};
+
+/// How many characters stay on each side of a difference.
+const CONTEXT: usize = 18;
+/// The most words that are compared between the first and the last difference. The time can grow with the square of this number.
+const MOST_WORDS: usize = 20_000;
+
+/// Writes a value as people read it. The reason of an unknown value has no quotes.
+pub(crate) fn written(value: &Value) -> String {
+    match value {
+        Value::String(text) if text.starts_with('(') && text.ends_with(')') => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Returns all texts in a value, at any depth.
+pub(crate) fn texts_in(value: &Value) -> Vec<&str> {
+    match value {
+        Value::String(text) => vec![text],
+        Value::Array(items) => items.iter().flat_map(texts_in).collect(),
+        Value::Object(fields) => fields.values().flat_map(texts_in).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns both texts with an ellipsis in the place of each long part that they have in common.
+pub(crate) fn shortened(before: &str, after: &str) -> [String; 2] {
+    let old = words(before);
+    let new = words(after);
+    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    let (head, old) = old.split_at(start);
+    let (_, new) = new.split_at(start);
+    let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+    let (old, tail) = old.split_at(old.len() - end);
+    let (new, _) = new.split_at(new.len() - end);
+    let mut both = [(); 2].map(|()| elided(&head.concat(), 0, CONTEXT));
+    let mut add =
+        |old: &str, new: &str| both.iter_mut().zip([old, new]).for_each(|(all, part)| all.push_str(part));
+    if old.len() + new.len() > MOST_WORDS {
+        add(&old.concat(), &new.concat());
+    } else {
+        for (tag, of_old, of_new) in
+            capture_diff_slices(Algorithm::Myers, old, new).iter().map(similar::DiffOp::as_tag_tuple)
+        {
+            let [old, new] = [old.get(of_old), new.get(of_new)].map(|part| part.unwrap_or_default().concat());
+            if tag == DiffTag::Equal {
+                let common = elided(&old, CONTEXT, CONTEXT);
+                add(&common, &common);
+            } else {
+                add(&old, &new);
+            }
+        }
+    }
+    let tail = elided(&tail.concat(), CONTEXT, 0);
+    both.map(|text| text + &tail)
+}
+
+/// Splits a text into runs of letters and digits, and the single characters between them.
+fn words(text: &str) -> Vec<&str> {
+    let parts = text.split_inclusive(|letter: char| !letter.is_alphanumeric());
+    let split = parts.flat_map(|part| {
+        <[&str; 2]>::from(
+            part.split_at(part.trim_end_matches(|letter: char| !letter.is_alphanumeric()).len()),
+        )
+    });
+    split.filter(|word| !word.is_empty()).collect()
+}
+
+/// Keeps so many characters at the start and at the end of a text, unless that saves little.
+fn elided(text: &str, start: usize, end: usize) -> String {
+    let length = text.chars().count();
+    if length <= start + end + CONTEXT / 2 {
+        return text.to_owned();
+    }
+    text.chars().take(start).chain(['…']).chain(text.chars().skip(length - end)).collect()
+}
+
+/// Returns the text that a value is. Any other value gives an empty text.
+pub(crate) fn text_of(value: Option<&Value>) -> &str {
+    value.and_then(Value::as_str).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn each_place_that_changes_is_shown() {
+        let text =
+            |level: &str, stage: &str| format!("{0}level={level} {0}stage={stage} {0}", "same, ".repeat(30));
+        assert_eq!(
+            shortened(&text("info", "staging"), &text("debug", "production")),
+            [
+                "…same, same, level=info same, same, same,…same, same, stage=staging same, same, same,…",
+                "…same, same, level=debug same, same, same,…same, same, stage=production same, same, same,…",
+            ]
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn no_word_is_left_out_that_only_one_text_has(before in "[a-cä ,]{0,300}", after in "[a-cä ,]{0,300}", common in "[a-z ]{0,200}") {
+            let texts = [format!("{common} {before} {common}"), format!("{common} {after} {common}")];
+            let shown = shortened(&texts[0], &texts[1]);
+            prop_assert_eq!(shown[0] == shown[1], before == after);
+            for (own, other) in [(0, 1), (1, 0)] {
+                let others = words(&texts[other]);
+                prop_assert!(words(&texts[own]).iter().all(|word| others.contains(word) || shown[own].contains(word)));
+            }
+        }
+    }
+}
